@@ -1,10 +1,15 @@
-import { defineJob, Job } from '@kinetis/nestjs-queue';
+// The jobs of the guide without their handlers, because the fixture brings a handler that records them.
+import { Job } from '@kinetis/nestjs-queue';
 
-// #region jobs
 @Job({ maxAttempts: 5 })
 export class SendInvoice {
   constructor(readonly orderId: number) {}
 }
 
-export class RemindCustomer extends defineJob<{ orderId: number; dueAt: Date }>('remind-customer') {}
-// #endregion
+@Job()
+export class RemindCustomer {
+  constructor(
+    readonly orderId: number,
+    readonly dueAt: Date,
+  ) {}
+}

@@ -30,11 +30,12 @@ test.runIf(isTested('postgres'))('psql pushes an invoice, and a reminder for eac
   };
 
   const { stderr } = await run('sh', ['-c', example('psql')], { env: { ...process.env, ...env } });
+  await inbox.query(example('reminders'));
 
   expect(stderr).not.toContain('ERROR');
   expect(await inbox.ran(2)).toStrictEqual([
     new SendInvoice(4711),
-    new RemindCustomer({ orderId: 1, dueAt: new Date('2020-05-01T07:30:00.123Z') }),
+    new RemindCustomer(1, new Date('2020-05-01T07:30:00.123Z')),
   ]);
   await inbox.emptied();
   expect(await app.queue.counts('default')).toMatchObject({ ready: 0, delayed: 1 });
