@@ -1,0 +1,142 @@
+// @module-tag release
+// Adds the first example of each feature's guide to an application, and calls its routes.
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { Test } from '@nestjs/testing';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { KinetisQueueModule, memory, Queue, QueueSchedules } from '../../lib/index.js';
+import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
+import { isTested } from '../support/servers.js';
+import { toJavaScript } from '../support/to-javascript.mjs';
+import { codeBlocks } from './pages.js';
+
+async function importExample({ code }: { code: string }) {
+  mkdirSync('build', { recursive: true });
+  const folder = mkdtempSync(resolve('build/guide-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'example.js');
+  writeFileSync(file, await toJavaScript(code, 'example.ts'));
+  return import(file);
+}
+
+const examplesOf = (guide: string) =>
+  codeBlocks(readFileSync(`docs/guides/${guide}.md`, 'utf8')).filter(({ language }) => language === 'ts');
+
+async function openShop(guide: string, controllers = []) {
+  const example = await importExample(examplesOf(guide)[0]);
+  const module = example[Object.keys(example).find((name) => name.endsWith('Module'))];
+  const root = KinetisQueueModule.forRoot({
+    connections: { default: memory() },
+  });
+  const builder = Test.createTestingModule({ imports: [root, module], controllers });
+  const queues = recordQueues(builder, { track: true });
+  const app = (await builder.compile()).createNestApplication({ forceCloseConnections: true });
+  onTestFinished(() => app.close());
+  await app.listen(0, '127.0.0.1');
+
+  async function request(method: string, path: string, body?: object): Promise<string> {
+    const headers = { 'content-type': 'application/json' };
+    const response = await fetch(`${await app.getUrl()}${path}`, {
+      method,
+      headers,
+      body: JSON.stringify(body),
+    });
+    expect(response.status).toBeLessThan(300);
+    return response.text();
+  }
+  return { app, example, queue: app.get(Queue), queues, request };
+}
+
+describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, () => {
+  test('keys replaces the reminder, and cancels it at the checkout', async () => {
+    const { example, queue, request } = await openShop('keys');
+    await request('PUT', '/carts/7');
+    const first = await queue.find('cart-reminder-7', example.SendCartReminder);
+    await request('PUT', '/carts/7');
+    const second = await queue.find('cart-reminder-7', example.SendCartReminder);
+    expect(await first.status()).toMatchObject({ state: 'cancelled' });
+    expect(await second.status()).toMatchObject({ state: 'waiting' });
+
+    await request('POST', '/carts/7/checkout');
+    expect(await second.status()).toMatchObject({ state: 'cancelled' });
+  });
+
+  test('debounce combines two edits', async () => {
+    const { app, example, queues, request } = await openShop('debounce');
+    await request('PUT', '/products/7');
+    await request('PUT', '/products/7');
+    await advanceTime(app, 5);
+    queues.pushed(example.ReindexProduct).times(1);
+  });
+
+  test('schedules builds a report', async () => {
+    const { app, queue } = await openShop('schedules');
+    const id = await (await app.resolve(QueueSchedules)).runNow('nightly-report');
+    await drain(app);
+    expect(await queue.job(id).status()).toMatchObject({ state: 'succeeded' });
+  });
+
+  test.for([
+    ['groups', 'POST', '/sellers/acme/orders/7'],
+    ['chunks', 'PUT', '/prices/mug'],
+    ['steps', 'POST', '/orders/7/fulfill'],
+  ])('%s runs its job', async ([guide, method, path]) => {
+    const { app, queue, request } = await openShop(guide);
+    const id = await request(method, path, { cents: 1999 });
+    await drain(app);
+    expect(await queue.job(id).status()).toMatchObject({ state: 'succeeded' });
+  });
+
+  test('job-status reports progress, also as events', async () => {
+    const { ExportEventsController } = await importExample(examplesOf('job-status')[1]);
+    const { app, request } = await openShop('job-status', [ExportEventsController]);
+    const id = await request('POST', '/exports');
+    await drain(app);
+    const finished = { state: 'succeeded', progress: { done: 12, total: 12 } };
+    expect(JSON.parse(await request('GET', `/exports/${id}`))).toMatchObject(finished);
+    expect(await request('GET', `/exports/${id}/events`)).toContain(JSON.stringify(finished));
+  });
+
+  test('cancelling cancels its job once', async () => {
+    const { request } = await openShop('cancelling');
+    const id = await request('POST', '/catalogs');
+    expect(JSON.parse(await request('DELETE', `/catalogs/${id}`))).toEqual({ cancelled: true });
+    expect(JSON.parse(await request('DELETE', `/catalogs/${id}`))).toEqual({ cancelled: false });
+  });
+
+  test.for([
+    ['batches', '/invoice-runs'],
+    ['flows', '/parcels/7'],
+  ])('%s runs every member', async ([guide, path]) => {
+    const { app, queue, request } = await openShop(guide);
+    const id = await request('POST', path, { orderIds: [1, 2, 3] });
+    await drain(app);
+    expect(await queue.batch(id).status()).toMatchObject({ state: 'succeeded', succeeded: 3 });
+  });
+
+  test('waiting continues after the signal and the sleep', async () => {
+    const { app, example, queue, queues, request } = await openShop('waiting');
+    await request('POST', '/returns/7');
+    await drain(app);
+    await request('POST', '/returns/7/parcel', { cents: 1999 });
+    await drain(app);
+    queues.pushed(example.RefundOrder, { args: { cents: 1999 } });
+    const job = await queue.find('return-7', example.ProcessReturn);
+    expect(await job.status()).toMatchObject({ state: 'waiting' });
+
+    await advanceTime(app, 24 * 3600);
+    await drain(app);
+    expect(await job.status()).toMatchObject({ state: 'succeeded' });
+  });
+
+  test('undoing-steps refunds the payment, and then releases the stock', async () => {
+    const { app, queue, request } = await openShop('undoing-steps');
+    const id = await request('POST', '/orders/7/checkout', { country: 'AQ' });
+    await drain(app);
+    const { steps } = await queue.job(id).steps();
+    expect(steps.filter(({ type }) => type === 'undo')).toMatchObject([
+      { name: 'charge', state: 'succeeded' },
+      { name: 'reserve', state: 'succeeded' },
+    ]);
+  });
+});
