@@ -3,31 +3,33 @@ import { ContextIdFactory } from '@nestjs/core';
 import { KinetisQueueModule, memory, provideJobs } from '@kinetis/nestjs-queue';
 import { captureTenant } from './current-tenant.js';
 import { InvoicesController } from './invoices.controller.js';
-import { Ledger } from './ledger.js';
 import { ArchiveInvoice, SendInvoice } from './send-invoice.job.js';
-import { TenantDatabase } from './tenant-database.js';
+import { TenantDatabase, TenantPools } from './tenant-database.js';
 import { DeliveryTenant, RequestTenant } from './tenant.middleware.js';
 import { TenantStrategy } from './tenant.strategy.js';
+
+const queueConnections = () => ({ default: memory() });
 
 @Module({
   imports: [
     // #region options
-    KinetisQueueModule.forRoot({
-      connections: { default: memory() },
+    KinetisQueueModule.forRootAsync({
+      connections: ['default'],
+      useFactory: queueConnections,
       captureMetadata: captureTenant,
       middleware: [DeliveryTenant],
-      worker: { concurrencyPerQueue: 1 },
     }),
     // #endregion
   ],
   controllers: [InvoicesController],
-  providers: [DeliveryTenant, Ledger, TenantDatabase, ...provideJobs(ArchiveInvoice, SendInvoice)],
+  providers: [DeliveryTenant, TenantDatabase, TenantPools, ...provideJobs(ArchiveInvoice, SendInvoice)],
 })
 export class AppModule implements NestModule {
+  // #region strategy
   constructor() {
-    // Apply the strategy here, because the worker process does not run main.ts.
     ContextIdFactory.apply(new TenantStrategy(new Set(['acme', 'globex'])));
   }
+  // #endregion
 
   configure(consumer: MiddlewareConsumer): void {
     consumer.apply(RequestTenant).forRoutes(InvoicesController);

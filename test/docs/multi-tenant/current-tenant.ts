@@ -1,6 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-// #region capture
 export const TENANT = 'x-tenant-id';
 export const currentTenant = new AsyncLocalStorage<string>();
 
@@ -8,4 +7,3 @@ export function captureTenant(): Record<string, string> {
   const tenant = currentTenant.getStore();
   return tenant === undefined ? {} : { [TENANT]: tenant };
 }
-// #endregion

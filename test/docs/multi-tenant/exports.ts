@@ -1,27 +1,20 @@
-import { createHash } from 'node:crypto';
 import { Handle, Job } from '@kinetis/nestjs-queue';
-import { Ledger } from './ledger.js';
 
-const SHARDS = 4;
+export abstract class Reports {
+  abstract exportOrders(tenant: string, month: string): Promise<void>;
+}
 
 // #region group
-@Job({ group: (job: ExportData) => job.tenant })
-export class ExportData {
+@Job({ queue: 'exports', group: (job: ExportOrders) => job.tenant })
+export class ExportOrders {
   constructor(
     readonly tenant: string,
-    readonly table: string,
+    readonly month: string,
   ) {}
 
   @Handle()
-  handle(ledger: Ledger): void {
-    ledger.write(`${this.tenant} exported ${this.table}`);
+  async handle(reports: Reports): Promise<void> {
+    await reports.exportOrders(this.tenant, this.month);
   }
-}
-// #endregion
-
-/** Maps a tenant to a stable, valid queue name from exports-0 to exports-3. */
-// #region shards
-export function queueOf(tenant: string): string {
-  return `exports-${createHash('sha256').update(tenant).digest().readUInt32BE() % SHARDS}`;
 }
 // #endregion

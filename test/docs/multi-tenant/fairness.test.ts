@@ -9,8 +9,8 @@ import { drain } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { currentTenant } from './current-tenant.js';
-import { ExportData, queueOf } from './exports.js';
-import { Ledger } from './ledger.js';
+import { ExportOrders, Reports } from './exports.js';
+import { queueOf } from './queue-of.js';
 
 async function started(module: TestingModule): Promise<TestingModule> {
   module.useLogger(false);
@@ -19,20 +19,18 @@ async function started(module: TestingModule): Promise<TestingModule> {
 }
 
 test('a tenant does not wait for the backlog of another', async () => {
+  const tenants: string[] = [];
+  const reports = { exportOrders: (tenant: string) => tenants.push(tenant) };
   const app = await started(
     await Test.createTestingModule({
       imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
-      providers: [Ledger, ...provideJobs(ExportData)],
+      providers: [{ provide: Reports, useValue: reports }, ...provideJobs(ExportOrders)],
     }).compile(),
   );
-  await app.get(Queue).pushMany(Array.from({ length: 120 }, (_, n) => new ExportData('big', `t${n}`)));
-  await app.get(Queue).push(new ExportData('small', 'orders'));
+  await app.get(Queue).pushMany(Array.from({ length: 120 }, () => new ExportOrders('big', '2030-01')));
+  await app.get(Queue).push(new ExportOrders('small', '2030-01'));
   await drain(app);
-  expect(app.get(Ledger).lines.slice(0, 3)).toEqual([
-    'big exported t0',
-    'small exported orders',
-    'big exported t1',
-  ]);
+  expect(tenants.slice(0, 3)).toEqual(['big', 'small', 'big']);
 });
 
 test('tenants are spread over a fixed number of queues', () => {

@@ -1,27 +1,27 @@
 import { Handle, Job, JobDelivery, Queue } from '@kinetis/nestjs-queue';
-import { Ledger } from './ledger.js';
 import { TenantDatabase } from './tenant-database.js';
 
+// #region archive
 @Job({ queue: 'invoices' })
 export class ArchiveInvoice {
-  constructor(readonly invoice: number) {}
+  constructor(readonly invoiceId: number) {}
 
   @Handle()
-  handle(database: TenantDatabase, ledger: Ledger): void {
-    ledger.write(`${database.tenant} archived ${this.invoice}`);
+  async handle(database: TenantDatabase): Promise<void> {
+    await database.knex('invoices').where({ id: this.invoiceId }).update({ archived: true });
   }
 }
+// #endregion
 
+/** Fails once and pushes another job, so the tenant has to survive both. */
 @Job({ queue: 'invoices', maxAttempts: 2 })
 export class SendInvoice {
-  constructor(readonly invoice: number) {}
+  constructor(readonly invoiceId: number) {}
 
-  /** `Ledger` is a singleton. There is one `TenantDatabase` per tenant. */
   @Handle()
-  async handle(database: TenantDatabase, ledger: Ledger, queue: Queue, delivery: JobDelivery): Promise<void> {
-    database.rows.push(`invoice ${this.invoice}`);
+  async handle(database: TenantDatabase, queue: Queue, delivery: JobDelivery): Promise<void> {
     if (delivery.attempts === 1) throw new Error('The mail server is busy.');
-    await queue.push(new ArchiveInvoice(this.invoice)); // inherits the tenant
-    ledger.write(`${database.tenant} sent ${this.invoice} in attempt ${delivery.attempts}`);
+    await database.knex('invoices').insert({ id: this.invoiceId });
+    await queue.push(new ArchiveInvoice(this.invoiceId));
   }
 }

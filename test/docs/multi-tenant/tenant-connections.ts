@@ -3,21 +3,20 @@ import { ModuleRef } from '@nestjs/core';
 import { getQueueToken, KinetisQueueModule, Queue } from '@kinetis/nestjs-queue';
 import { sql } from '@kinetis/nestjs-queue/sql';
 
+// #region lookup
 /** Tenants with their own connection. All others share `default`. */
-const ISOLATED = ['acme', 'globex'];
+const DEDICATED = ['acme', 'globex'];
 
 @Injectable()
 export class TenantQueues {
   constructor(private readonly moduleRef: ModuleRef) {}
 
-  /** Start a tenant's worker with `QUEUE_CONNECTION_NAME=acme node dist/worker`. */
   of(tenant: string): Queue {
-    // #region lookup
-    const name = ISOLATED.includes(tenant) ? tenant : 'default';
+    const name = DEDICATED.includes(tenant) ? tenant : 'default';
     return this.moduleRef.get<Queue>(getQueueToken(name), { strict: false });
-    // #endregion
   }
 }
+// #endregion
 
 /** One SQLite file per tenant. With a database server, use one database per tenant. */
 const fileOf = (tenant: string) =>

@@ -1,19 +1,32 @@
-import { Inject, Injectable, Scope } from '@nestjs/common';
+import { Inject, Injectable, type OnApplicationShutdown, Scope } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
+import knex, { type Knex } from 'knex';
 import type { TenantPayload } from './tenant.strategy.js';
 
-/** Stands in for a connection pool to one tenant's database. */
-// #region database
-@Injectable({ scope: Scope.REQUEST, durable: true })
-export class TenantDatabase {
-  static opened = 0;
-  readonly tenant: string;
-  readonly rows: string[] = [];
+/** A singleton closes the pools, because Nest calls no shutdown hooks on durable providers. */
+@Injectable()
+export class TenantPools implements OnApplicationShutdown {
+  private readonly pools: Knex[] = [];
 
-  constructor(@Inject(REQUEST) request: Partial<TenantPayload>) {
-    if (request.tenant === undefined) throw new Error('This job has no tenant.');
-    this.tenant = request.tenant;
-    TenantDatabase.opened += 1;
+  open(tenant: string): Knex {
+    const url = new URL(process.env.DATABASE_URL!);
+    url.pathname = `/shop_${tenant}`;
+    const pool = knex({ client: 'pg', connection: url.href });
+    this.pools.push(pool);
+    return pool;
+  }
+
+  async onApplicationShutdown(): Promise<void> {
+    await Promise.all(this.pools.map((pool) => pool.destroy()));
   }
 }
-// #endregion
+
+@Injectable({ scope: Scope.REQUEST, durable: true })
+export class TenantDatabase {
+  readonly knex: Knex;
+
+  constructor(@Inject(REQUEST) { tenant }: Partial<TenantPayload>, pools: TenantPools) {
+    if (tenant === undefined) throw new Error('The tenant is missing or unknown.');
+    this.knex = pools.open(tenant);
+  }
+}

@@ -17,7 +17,6 @@ interface WithHeaders {
 }
 
 /** Durable providers are created once per tenant, and other scoped providers once per request or delivery. */
-// #region strategy
 export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
   readonly #trees = new Map<string, ContextId>();
 
@@ -25,6 +24,8 @@ export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
 
   attach(contextId: ContextId, { headers }: WithHeaders) {
     const tenant = headers[TENANT];
+    // Accept only known tenants, because Nest never frees their providers.
+    // Do not throw here, or every job without a tenant fails.
     if (typeof tenant !== 'string' || !this.tenants.has(tenant)) return () => contextId;
     const tree = this.#trees.get(tenant) ?? ContextIdFactory.create();
     this.#trees.set(tenant, tree);
@@ -35,4 +36,3 @@ export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
     };
   }
 }
-// #endregion

@@ -3,25 +3,47 @@ import { ContextIdFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import type { AddressInfo } from 'node:net';
 import { Queue, QueueAdmin } from '@kinetis/nestjs-queue';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import { waitFor } from '../../support/eventually.js';
+import { drain } from '@kinetis/nestjs-queue/testing';
+import knex, { type Knex } from 'knex';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { AppModule } from './app.module.js';
 import { TENANT } from './current-tenant.js';
-import { Ledger } from './ledger.js';
 import { SendInvoice } from './send-invoice.job.js';
-import { TenantDatabase } from './tenant-database.js';
+import { TenantPools } from './tenant-database.js';
 
 let app: INestApplication;
+let databases: Record<string, Knex>;
+let opened: string[];
+
+async function newDatabase(): Promise<Knex> {
+  const database = knex({
+    client: 'better-sqlite3',
+    connection: { filename: ':memory:' },
+    useNullAsDefault: true,
+  });
+  await database.raw('create table invoices (id integer, archived boolean)');
+  return database;
+}
+
+function open(tenant: string): Knex {
+  opened.push(tenant);
+  return databases[tenant];
+}
 
 beforeEach(async () => {
-  TenantDatabase.opened = 0;
-  const module = await Test.createTestingModule({ imports: [AppModule] }).compile();
+  databases = { acme: await newDatabase(), globex: await newDatabase() };
+  opened = [];
+  const module = await Test.createTestingModule({ imports: [AppModule] })
+    .overrideProvider(TenantPools)
+    .useValue({ open })
+    .compile();
   app = module.createNestApplication({ logger: false });
   app.useLogger(false);
   await app.listen(0, '127.0.0.1');
 });
 afterEach(async () => {
   await app.close();
+  await Promise.all(Object.values(databases).map((database) => database.destroy()));
   ContextIdFactory.apply({ attach: (contextId) => () => contextId });
 });
 
@@ -32,54 +54,58 @@ async function post(invoice: number, tenant: string | null): Promise<void> {
   expect(response.status).toBe(201);
 }
 
-const written = (count: number) =>
-  waitFor(`${count} lines`, () => app.get(Ledger).lines.length === count && app.get(Ledger).lines);
+const archived = (tenant: string) =>
+  databases[tenant]('invoices').where({ archived: true }).orderBy('id').pluck('id');
 
 test('a job is of the tenant whose request pushed it, and so are its retries and what it pushes', async () => {
   await post(1, 'acme');
   await post(2, 'globex');
   await post(3, 'acme');
-  expect([...(await written(6))].sort()).toEqual([
-    'acme archived 1',
-    'acme archived 3',
-    'acme sent 1 in attempt 2',
-    'acme sent 3 in attempt 2',
-    'globex archived 2',
-    'globex sent 2 in attempt 2',
-  ]);
+  await drain(app);
+  expect(await archived('acme')).toEqual([1, 3]);
+  expect(await archived('globex')).toEqual([2]);
 });
 
 test('a durable provider is made once for each tenant, however many deliveries it has', async () => {
   await post(1, 'acme');
   await post(2, 'globex');
   await post(3, 'acme');
-  await written(6);
-  expect(TenantDatabase.opened).toBe(2);
+  await drain(app);
+  expect(opened).toEqual(['acme', 'globex']);
 });
 
 test('a job of nobody fails by what its provider throws, and leaves the tenants alone', async () => {
   await post(1, null);
   await post(2, 'acme');
-  await written(2);
+  await drain(app);
   const admin = await app.resolve(QueueAdmin);
-  const [failed] = await waitFor('the failed job', async () => {
-    const { jobs } = await admin.failed.list({ queue: 'invoices' });
-    return jobs.length > 0 && jobs;
-  });
-  expect(failed?.failure).toMatchObject({
+  const { jobs } = await admin.failed.list({ queue: 'invoices' });
+  expect(await archived('acme')).toEqual([2]);
+  expect(jobs[0]?.failure).toMatchObject({
     cause: 'exhausted',
-    message: 'This job has no tenant.',
+    message: 'The tenant is missing or unknown.',
   });
 });
 
 test('a push names another tenant by metadata of its own', async () => {
   await app.get(Queue).push(new SendInvoice(9), { metadata: { [TENANT]: 'globex' } });
-  expect(await written(2)).toEqual(['globex sent 9 in attempt 2', 'globex archived 9']);
+  await drain(app);
+  expect(await archived('globex')).toEqual([9]);
 });
 
 test('a tenant that is not among the known ones keeps nothing in memory', async () => {
   await post(1, 'unknown');
   await post(2, 'acme');
-  await written(2);
-  expect(TenantDatabase.opened).toBe(1);
+  await drain(app);
+  expect(opened).toEqual(['acme']);
+});
+
+test('a pool names the database of its tenant, and is closed at shutdown', async () => {
+  vi.stubEnv('DATABASE_URL', 'postgresql://localhost/shop');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const pools = new TenantPools();
+  const { client } = pools.open('acme');
+  expect(client.database()).toBe('shop_acme');
+  await pools.onApplicationShutdown();
+  expect(client.pool).toBeUndefined();
 });
