@@ -18,8 +18,9 @@ import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { advanceTime, drain, recordQueues } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { scaleWorkers } from './scale-workers.js';
-import { limits, SendWebhook } from './send-webhook.job.js';
-import { Files, Uploads } from './uploads.js';
+import { SendWebhook } from './send-webhook.job.js';
+import { CatalogUploads, Files, ImportCatalog, Products } from './uploads.js';
+import { limits } from './webhook-limits.js';
 
 async function appWith(...providers: Provider[]) {
   const builder = Test.createTestingModule({
@@ -36,12 +37,19 @@ async function appWith(...providers: Provider[]) {
 test('a payload that is too large for a job reaches the handler', async () => {
   const files = new Map<string, string>();
   const useValue = { put: files.set.bind(files), get: files.get.bind(files) };
-  const app = await appWith(Uploads, { provide: Files, useValue });
+  const sizes: number[] = [];
+  const products = { upsertFromCsv: (csv: string) => sizes.push(csv.length) };
+  const app = await appWith(
+    CatalogUploads,
+    ...provideJobs(ImportCatalog),
+    { provide: Files, useValue },
+    { provide: Products, useValue: products },
+  );
 
-  await app.get(Uploads).accept('a'.repeat(17 * 2 ** 20));
+  await app.get(CatalogUploads).accept('a'.repeat(17 * 2 ** 20));
   await drain(app);
 
-  expect([...files.values()].map((content) => content.at(-1))).toEqual(['a', 'A']);
+  expect(sizes).toEqual([17 * 2 ** 20]);
 });
 
 test('the serverless function stores a job for each request', async () => {
@@ -54,8 +62,8 @@ test('the serverless function stores a job for each request', async () => {
   const { client, handler } = await import('./serverless.js');
   onTestFinished(() => client.close());
 
-  await handler({ email: 'ada@example.com' });
-  await handler({ email: 'grace@example.com' });
+  await handler({ orderId: 1 });
+  await handler({ orderId: 2 });
 
   expect(await client.queue.size('mail')).toBe(2);
 });

@@ -1,8 +1,5 @@
 import { DeferJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 
-// Pass these to your connection, as in redis({ url, limits }).
-export const limits = { webhooks: { perGroup: { concurrency: 2, rate: { max: 5, perSeconds: 1 } } } };
-
 @Job({
   queue: 'webhooks',
   group: (job: SendWebhook) => job.tenant,

@@ -1,31 +1,36 @@
 import { randomUUID } from 'node:crypto';
 import { Injectable } from '@nestjs/common';
-import { defineJob, JobHandler, Queue } from '@kinetis/nestjs-queue';
+import { Handle, Job, Queue } from '@kinetis/nestjs-queue';
 
-// Provide this with S3 or another store that all workers reach.
 export abstract class Files {
   abstract put(key: string, content: string): Promise<void>;
   abstract get(key: string): Promise<string>;
 }
 
-export class ConvertFile extends defineJob<{ key: string }>('convert-file', { maxAttempts: 3 }) {}
+export abstract class Products {
+  abstract upsertFromCsv(csv: string): Promise<void>;
+}
+
+@Job({ queue: 'imports', maxAttempts: 3, backoff: 60 })
+export class ImportCatalog {
+  constructor(readonly key: string) {}
+
+  @Handle()
+  async handle(files: Files, products: Products): Promise<void> {
+    await products.upsertFromCsv(await files.get(this.key));
+  }
+}
 
 @Injectable()
-export class Uploads {
+export class CatalogUploads {
   constructor(
     private readonly files: Files,
     private readonly queue: Queue,
   ) {}
 
-  async accept(content: string): Promise<void> {
-    const key = randomUUID();
-    await this.files.put(key, content);
-    await this.queue.push(new ConvertFile({ key }));
-  }
-
-  @JobHandler(ConvertFile)
-  async convert({ data }: ConvertFile): Promise<void> {
-    const content = await this.files.get(data.key);
-    await this.files.put(`${data.key}.converted`, content.toUpperCase());
+  async accept(csv: string): Promise<void> {
+    const key = `catalogs/${randomUUID()}.csv`;
+    await this.files.put(key, csv);
+    await this.queue.push(new ImportCatalog(key));
   }
 }
