@@ -1,9 +1,13 @@
 import { Injectable } from '@nestjs/common';
-import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
+import { Handle, Job } from '@kinetis/nestjs-queue';
 
 @Injectable()
 export class Orders {
   readonly imported: string[] = [];
+
+  async importFile(file: string, shop: string): Promise<void> {
+    this.imported.push(`${file} of ${shop}`);
+  }
 }
 
 // #region job
@@ -20,8 +24,8 @@ export class ImportOrders {
   ) {}
 
   @Handle()
-  handle(orders: Orders, delivery: JobDelivery): void {
-    orders.imported.push(`${this.file} of ${this.shop}, attempt ${delivery.attempts}`);
+  async handle(orders: Orders): Promise<void> {
+    await orders.importFile(this.file, this.shop);
   }
 }
 // #endregion
