@@ -1,38 +1,49 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule, memory, provideJobs } from '@kinetis/nestjs-queue';
-import { CallPartner } from './call-partner.job.js';
-import { HealthModule } from './health.module.js';
-import { ImportFile } from './import-file.job.js';
-import { JobWatch } from './job-watch.js';
-import { Journal } from './journal.js';
-import { NotifyPartner } from './notify-partner.job.js';
-import { BookOrder, SendReceipt } from './order.jobs.js';
+import { BillingService } from './billing.service.js';
+import { BookPickup } from './book-pickup.job.js';
+import { ChargeOrder } from './charge-order.job.js';
+import { CheckoutService } from './checkout.service.js';
+import { ImportPrices } from './import-prices.job.js';
+import { JobAlerts } from './job-alerts.js';
+import { BookOrder, SendInvoice } from './order.jobs.js';
 import { OrdersService } from './orders.service.js';
-import { Partner } from './partner.js';
-import { Receipts } from './receipts.js';
-import { RegisterCustomer } from './register-customer.job.js';
-import { Greet } from './greet.job.js';
+import { SendOrderConfirmation } from './send-order-confirmation.job.js';
+import { SendPaymentReminder } from './send-payment-reminder.job.js';
+import { StartSubscription } from './start-subscription.job.js';
 import { Support } from './support.js';
 import { TenantMiddleware } from './tenant.middleware.js';
 
+const queueConnections = () => ({ default: memory() });
+
 @Module({
   imports: [
-    HealthModule,
-    KinetisQueueModule.forRoot({
-      connections: { default: memory() },
+    // #region middleware
+    KinetisQueueModule.forRootAsync({
+      connections: ['default'],
+      useFactory: queueConnections,
       middleware: [TenantMiddleware],
-      worker: { concurrency: 5 },
+      // Keep your other options.
     }),
+    // #endregion
   ],
   providers: [
-    Journal,
-    JobWatch,
+    BillingService,
+    CheckoutService,
+    JobAlerts,
     OrdersService,
-    Partner,
-    Receipts,
     Support,
     TenantMiddleware,
-    ...provideJobs(BookOrder, SendReceipt, CallPartner, Greet, ImportFile, NotifyPartner, RegisterCustomer),
+    ...provideJobs(
+      BookOrder,
+      BookPickup,
+      ChargeOrder,
+      ImportPrices,
+      SendInvoice,
+      SendOrderConfirmation,
+      SendPaymentReminder,
+      StartSubscription,
+    ),
   ],
 })
 export class GuideModule {}

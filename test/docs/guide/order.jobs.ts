@@ -1,22 +1,22 @@
-import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
-import { Journal } from './journal.js';
+import { Handle, Job } from '@kinetis/nestjs-queue';
+import { Invoices } from './services.js';
 
 @Job({ queue: 'orders' })
 export class BookOrder {
-  constructor(readonly order: number) {}
+  constructor(readonly orderId: number) {}
 
   @Handle()
-  handle(journal: Journal): void {
-    journal.write(`order ${this.order} booked`);
+  async handle(invoices: Invoices): Promise<void> {
+    await invoices.create(this.orderId);
   }
 }
 
-@Job({ queue: 'orders', maxAttempts: 3 })
-export class SendReceipt {
-  constructor(readonly order: number) {}
+@Job({ queue: 'mail', maxAttempts: 3 })
+export class SendInvoice {
+  constructor(readonly orderId: number) {}
 
   @Handle()
-  handle(journal: Journal, delivery: JobDelivery): void {
-    journal.write(`receipt ${this.order} of ${delivery.metadata['tenant'] ?? 'nobody'}`);
+  async handle(invoices: Invoices): Promise<void> {
+    await invoices.send(this.orderId);
   }
 }

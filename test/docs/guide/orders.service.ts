@@ -1,26 +1,27 @@
 import { Injectable } from '@nestjs/common';
 import { JobHandler, OnJobFailed, Queue } from '@kinetis/nestjs-queue';
-import { Journal } from './journal.js';
+import { Alerts, Carrier } from './services.js';
 import { ShipOrder } from './ship-order.job.js';
 
 @Injectable()
 export class OrdersService {
   constructor(
     private readonly queue: Queue,
-    private readonly journal: Journal,
+    private readonly carrier: Carrier,
+    private readonly alerts: Alerts,
   ) {}
 
-  place(order: number): Promise<string> {
-    return this.queue.push(new ShipOrder({ order }));
+  async confirm(orderId: number): Promise<void> {
+    await this.queue.push(new ShipOrder({ orderId }));
   }
 
   @JobHandler(ShipOrder)
-  ship(job: ShipOrder): void {
-    this.journal.write(`order ${job.data.order} shipped`);
+  async ship(job: ShipOrder): Promise<void> {
+    await this.carrier.createShipment(job.data.orderId);
   }
 
   @OnJobFailed(ShipOrder)
-  alert(job: ShipOrder, error: unknown): void {
-    this.journal.write(`order ${job.data.order} failed: ${String(error)}`);
+  async reportFailure(job: ShipOrder, error: unknown): Promise<void> {
+    await this.alerts.send(`Ship order ${job.data.orderId} by hand: ${String(error)}`);
   }
 }

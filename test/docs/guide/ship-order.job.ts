@@ -1,3 +1,7 @@
 import { defineJob } from '@kinetis/nestjs-queue';
 
-export class ShipOrder extends defineJob<{ order: number }>('ship-order', { maxAttempts: 3 }) {}
+export class ShipOrder extends defineJob<{ orderId: number }>('ship-order', {
+  queue: 'orders',
+  maxAttempts: 3,
+  backoff: 60,
+}) {}

@@ -2,13 +2,11 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Injectable } from '@nestjs/common';
 import type { JobDelivery, JobMiddleware } from '@kinetis/nestjs-queue';
 
-// #region middleware
-export const tenants = new AsyncLocalStorage<string>();
+export const currentTenant = new AsyncLocalStorage<string | undefined>();
 
 @Injectable()
 export class TenantMiddleware implements JobMiddleware {
   use(delivery: JobDelivery, next: () => Promise<unknown>): Promise<unknown> {
-    return tenants.run(delivery.metadata['tenant'] ?? 'nobody', next);
+    return currentTenant.run(delivery.metadata['tenant'], next);
   }
 }
-// #endregion

@@ -8,13 +8,11 @@ import { Mailer } from './mailer.js';
 import { WelcomeMails } from './welcome-mails.js';
 
 @Module({
-  // #region imports
   imports: [
     EventEmitterModule.forRoot({ wildcard: true }),
     KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: { concurrencyPerQueue: 1 } }),
     KinetisQueueListenersModule,
   ],
-  // #endregion
   providers: [Mailer, Accounts, WelcomeMails, Audit],
 })
 export class AppModule {}

@@ -1,7 +1,5 @@
 import { Arg, Sensitive } from '@kinetis/nestjs-queue';
 
-/** The constructor's arguments are serialized, and the worker rebuilds the event from them. */
-// #region event
 export class UserRegistered {
   constructor(
     readonly userId: number,
@@ -14,4 +12,3 @@ export class UserRegistered {
     return `https://example.org/confirm/${this.token}`;
   }
 }
-// #endregion

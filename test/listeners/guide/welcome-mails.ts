@@ -7,12 +7,10 @@ import { UserRegistered } from './user-registered.event.js';
 export class WelcomeMails {
   constructor(private readonly mailer: Mailer) {}
 
-  // #region listener
   @OnQueuedEvent('user.registered', { queue: 'mail', maxAttempts: 5, backoff: [10, 60, 300] })
   async welcome(event: UserRegistered): Promise<void> {
     await this.mailer.send(event.email, `Welcome! ${event.confirmationLink}`);
   }
-  // #endregion
 
   @OnQueuedEvent('user.registered', { id: 'first-week-mail', queue: 'mail', delaySeconds: 7 * 86_400 })
   async afterAWeek(event: UserRegistered): Promise<void> {

@@ -16,7 +16,6 @@ beforeEach(async () => {
 afterEach(() => app.close());
 
 test('a registration pushes a welcome mail', async () => {
-  // #region pushed
   await app.get(Registrations).register('ada@example.com');
 
   queues
@@ -26,7 +25,6 @@ test('a registration pushes a welcome mail', async () => {
     .with((job) => job.registeredAt <= new Date())
     .times(1);
   queues.notPushed(CountRegistration);
-  // #endregion
 });
 
 test('a confirmation pushes a chain', async () => {
@@ -37,10 +35,8 @@ test('a confirmation pushes a chain', async () => {
 
 test('drain() runs the pushed jobs', async () => {
   await app.get(Registrations).confirm('ada@example.com');
-  // #region drain
   const outcomes = await drain(app);
 
   expect(outcomes).toMatchObject([{ outcome: 'acked' }, { outcome: 'acked' }]);
   expect(app.get(Mailer).sent).toHaveLength(1);
-  // #endregion
 });

@@ -29,7 +29,6 @@ test('the result of a pushed job is there after drain()', async () => {
 });
 
 test('the nightly report is built once a day', async () => {
-  // #region schedule
   await advanceTime(app, 2 * 24 * 3_600);
 
   queues
@@ -37,5 +36,4 @@ test('the nightly report is built once a day', async () => {
     .with((_, push) => push.scheduledAt?.getUTCHours() === 3)
     .times(2);
   expect(await drain(app)).toMatchObject([{ outcome: 'acked' }, { outcome: 'acked' }]);
-  // #endregion
 });

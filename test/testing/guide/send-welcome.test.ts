@@ -7,23 +7,19 @@ import { SendWelcome } from './send-welcome.job.js';
 
 let app: TestingModule;
 
-// #region setup
 beforeEach(async () => {
   const builder = Test.createTestingModule({ imports: [AppModule] });
   recordQueues(builder);
   app = await builder.compile();
 });
 afterEach(() => app.close());
-// #endregion
 
-// #region run
 test('sends the welcome email', async () => {
   const { outcome } = await runJob(app, new SendWelcome('ada@example.com', 'token', new Date('2026-01-02')));
 
   expect(outcome).toBe('acked');
   expect(app.get(Mailer).sent).toEqual(['ada@example.com: Welcome since 2026']);
 });
-// #endregion
 
 test('retries after a minute, then fails permanently', async () => {
   app.useLogger(false); // failures are logged as errors

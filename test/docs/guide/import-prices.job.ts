@@ -1,0 +1,14 @@
+import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
+import { Catalog } from './services.js';
+
+@Job({ timeoutSeconds: 120, maxAttempts: 3, backoff: 60 })
+export class ImportPrices {
+  constructor(readonly url: string) {}
+
+  @Handle()
+  async handle(catalog: Catalog, delivery: JobDelivery): Promise<void> {
+    const response = await fetch(this.url, { signal: delivery.signal });
+    if (!response.ok) throw new Error(`The supplier returned ${response.status}.`);
+    await catalog.updatePrices(await response.text());
+  }
+}

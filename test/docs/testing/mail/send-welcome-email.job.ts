@@ -1,0 +1,1 @@
+export * from '../../getting-started/shop/mail/send-welcome-email.job.js';
