@@ -1,1 +1,0 @@
-export * from '../shop/app.module.js';

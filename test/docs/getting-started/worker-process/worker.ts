@@ -1,4 +1,0 @@
-import { runWorker } from '@kinetis/nestjs-queue';
-import { AppModule } from './app.module.js';
-
-void runWorker(AppModule);
