@@ -5,7 +5,15 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { binOf, finishAll, mustRun, nativeTsc, root } from './run.mjs';
 
-const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'scripts/bundle-lib.mjs', 'tsconfig.lib.json'];
+const LIB = [
+  'lib',
+  'migrations',
+  'scripts/embed-sources.mjs',
+  'scripts/bundle-lib.mjs',
+  'scripts/lib-chunks.mjs',
+  'scripts/prune-declarations.mjs',
+  'tsconfig.lib.json',
+];
 const COMMON = ['tsconfig.base.json', 'package-lock.json'];
 const STAMPS = join(root, 'build/stamps');
 
@@ -47,6 +55,7 @@ async function buildLib() {
   try {
     await tsc('tsconfig.lib.json', '--outDir', fresh, '--noEmitOnError');
     await node('scripts/bundle-lib.mjs', fresh);
+    await node('scripts/prune-declarations.mjs', fresh);
     rmSync(target, { recursive: true, force: true });
     renameSync(fresh, target);
   } finally {

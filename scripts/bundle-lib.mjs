@@ -1,8 +1,9 @@
 // Joins the compiled modules of the library into a few files, in the folder that is given as an argument. Node spends far
 // more time and memory on finding and linking hundreds of modules than on their code. No dependency is bundled.
 import { readdirSync, readFileSync, rmSync, mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { rolldown } from 'rolldown';
+import { assertNoCycle, chunkName, sharedChunkOf } from './lib-chunks.mjs';
 import { root } from './run.mjs';
 
 /** Benchmarks and tests import these private modules from the build. */
@@ -26,18 +27,24 @@ const entries = [
   ...Object.values(bin),
 ].map((file) => file.replace(/^.*dist\/lib\/|\.js$/g, ''));
 
+const pathOf = (id) => relative(folder, id).replaceAll(sep, '/');
+
 const bundle = await rolldown({
   cwd: folder,
   input: Object.fromEntries([...entries, ...PRIVATE].map((name) => [name, join(folder, `${name}.js`)])),
   external: (id) => id === join(folder, PEER) || !(BUNDLED.test(id) || isAbsolute(id)),
   makeAbsoluteExternalsRelative: true,
+  preserveEntrySignatures: 'allow-extension',
   platform: 'neutral',
   tsconfig: false,
   optimization: { inlineConst: false },
 });
 const { output } = await bundle.generate({
-  // A chunk would be named after any one of its modules, which misleads in a stack trace.
-  chunkFileNames: 'chunks/[hash].js',
+  codeSplitting: {
+    includeDependenciesRecursively: false,
+    groups: [{ debugName: 'layers', name: (id) => sharedChunkOf(pathOf(id)) }],
+  },
+  chunkFileNames: ({ moduleIds }) => `chunks/${chunkName(moduleIds.filter(isAbsolute).map(pathOf))}.js`,
   // Errors and Nest's messages use the names of classes.
   keepNames: true,
   minifyInternalExports: false,
@@ -45,6 +52,7 @@ const { output } = await bundle.generate({
   comments: { jsdoc: false },
 });
 await bundle.close();
+assertNoCycle(output);
 
 for (const file of readdirSync(folder, { recursive: true })) {
   if (file.endsWith('.js') && file !== join(PEER)) rmSync(join(folder, file));

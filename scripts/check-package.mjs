@@ -9,10 +9,16 @@ import {
   checkBareImport,
   checkMissingDriver,
   checkOldBullBoard,
+  checkStackTrace,
   install,
   runApplication,
 } from './package/applications.mjs';
-import { checkDeclarations, checkStaticImports, checkSyntax } from './package/built-files.mjs';
+import {
+  checkDeclarations,
+  checkReachableDeclarations,
+  checkStaticImports,
+  checkSyntax,
+} from './package/built-files.mjs';
 import {
   BULLMQ_SETUPS,
   checkJestRecipe,
@@ -77,6 +83,7 @@ async function checkContents(check, packed) {
   await check('the types of "." name no optional peer', checkDeclarations);
   await check('optional peers are imported dynamically', checkStaticImports);
   await check('the tarball has the expected files', () => checkFiles(packed));
+  await check('an import path reaches every declaration', () => checkReachableDeclarations(packed));
   await check('publint', () => lint(binOf('publint'), '--strict'));
   // The package is ESM on purpose, because Node 20.19 and later can require() it.
   await check('arethetypeswrong', () =>
@@ -90,6 +97,7 @@ async function checkWithoutPeers(check, packed, folder) {
     await checkBareImport(bare);
     await checkMissingDriver(bare);
   });
+  await check('a stack trace names readable files', () => checkStackTrace(join(folder, 'bare')));
   for (const bundle of BUNDLES) {
     await check(`an esbuild bundle with only ${bundle.driver} runs a job`, () =>
       checkBundle(join(folder, 'bare'), bundle),

@@ -1,4 +1,5 @@
 // Installs the package in the applications of test/package, as a user would, and runs them.
+import { existsSync } from 'node:fs';
 import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mustRun, root, run } from '../run.mjs';
@@ -88,6 +89,16 @@ export async function checkBareImport(cwd) {
     const { KinetisQueueModule } = await import('@kinetis/nestjs-queue');
     if (typeof KinetisQueueModule !== 'function') throw new Error('KinetisQueueModule is not exported.');`;
   await mustRun(process.execPath, ['--input-type=module', '-e', script], { cwd });
+}
+
+/** Without source maps, each of the library's frames in a stack trace names a folder or a module of lib/. */
+export async function checkStackTrace(cwd) {
+  const script = `import('@kinetis/nestjs-queue/redis').then(({ redis }) => redis({ url: 5 }))`;
+  const { output } = await run(process.execPath, ['-e', script], { cwd, capture: true });
+  const names = [...output.matchAll(/dist\/lib\/(?:chunks\/)?(\S+)\.js:\d+/g)].map(([, name]) => name);
+  const isSource = (name) => [name, `${name}.ts`].some((path) => existsSync(join(root, 'lib', path)));
+  if (!names.includes('backends/redis') || !names.every(isSource))
+    throw new Error(`Expected frames that name the sources of the Redis backend, but got:\n${output}`);
 }
 
 /** Without a driver, the command prints its help, and says which package to install. */

@@ -2,7 +2,7 @@ import { parse } from 'acorn';
 import { readdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import ts from 'typescript';
-import { root } from '../run.mjs';
+import { mustRun, nativeTsc, root } from '../run.mjs';
 
 const lib = join(root, 'dist/lib');
 const options = { ecmaVersion: 'latest', sourceType: 'module' };
@@ -79,6 +79,16 @@ export async function checkDeclarations() {
   }
 }
 
+/** The compiler reads every declaration of the tarball when an application imports all of its paths. */
+export async function checkReachableDeclarations({ files }) {
+  const { subpaths } = await packages();
+  const entries = ['index', ...subpaths].map((name) => join(lib, `${name}.d.ts`));
+  const flags = ['--ignoreConfig', '--listFilesOnly', '--module', 'nodenext'];
+  const listed = await mustRun(process.execPath, [nativeTsc(), ...flags, ...entries]);
+  const unread = files.filter((file) => /^dist\/.+\.d\.ts$/.test(file) && !listed.includes(`/${file}`));
+  if (unread.length > 0) throw new Error(`No import path reaches ${unread.join(', ')}`);
+}
+
 function staticImports(text) {
   return parse(text, options)
     .body.filter(({ type, source }) => /^(Import|Export)/.test(type) && source)
@@ -87,9 +97,9 @@ function staticImports(text) {
 
 function allowedStatically(entry, required, optional) {
   if (['sql', 'redis', 'rabbitmq', 'sqs'].includes(entry)) return ['valibot'];
-  return ['health', 'opentelemetry', 'bull-board', 'event-emitter'].includes(entry)
-    ? [...required, ...optional]
-    : required;
+  // An application imports it before the instrumentation has patched Nest.
+  if (entry === 'opentelemetry') return ['valibot', '@opentelemetry/api'];
+  return ['health', 'bull-board', 'event-emitter'].includes(entry) ? [...required, ...optional] : required;
 }
 
 /**
