@@ -26,8 +26,9 @@ import {
   installBullmqApplication,
 } from './package/bullmq-application.mjs';
 import { BUNDLES, checkBundle } from './package/bundles.mjs';
+import { COMPILERS, compileWith, installCompilers } from './package/compilers.mjs';
 import { followPage } from './package/getting-started/check.mjs';
-import { checkFiles, pack } from './package/pack.mjs';
+import { checkDryRun, checkFiles, pack } from './package/pack.mjs';
 import { binOf, mustRun, root } from './run.mjs';
 
 /** Only this application compiles without `skipLibCheck`, so it also checks the package's declarations. */
@@ -56,6 +57,22 @@ export function checkOlderApplications() {
     );
     for (const setup of BULLMQ_SETUPS) await checkBullmqApplication(check, setup, tarball, folder);
   });
+}
+
+/** Compiles against the tarball with the lowest and the newest supported TypeScript. */
+export function checkCompilers() {
+  return runChecks(async (check, folder) => {
+    const { tarball } = await packBuilt(folder);
+    const cwd = join(folder, 'compilers');
+    if (!(await check('it installs next to the compilers', () => installCompilers(tarball, cwd)))) return;
+    for (const version of COMPILERS)
+      await check(`TypeScript ${version} compiles every import path`, () => compileWith(version, cwd));
+  });
+}
+
+/** Publishes nothing. `checkPackage()` runs publint. */
+export function checkPublishing() {
+  return runChecks((check) => check('npm publish --dry-run', checkDryRun));
 }
 
 /** Installs the last commit from a git URL. Uncommitted changes are not part of it. */

@@ -7,10 +7,12 @@ import { checkClients } from './check-clients.mjs';
 import { checkDependencies } from './check-dependencies.mjs';
 import { checkNode24 } from './check-node24.mjs';
 import {
+  checkCompilers,
   checkGettingStarted,
   checkGitInstall,
   checkOlderApplications,
   checkPackage,
+  checkPublishing,
 } from './check-package.mjs';
 import { sum } from './count-results.mjs';
 import { mustRun, root, run as runProgram, runNodeContained } from './run.mjs';
@@ -182,6 +184,8 @@ export const TIERS = {
       simulation: general(() => runSimulation(['--seconds=600'])),
       dependencies: general(() => checkDependencies()),
       applications: general(checkOlderApplications),
+      typescript: general(checkCompilers),
+      'publish-dry-run': general(checkPublishing),
       'nest-new': general(checkGettingStarted),
       'git-install': general(checkGitInstall),
       compat: general(() => checkCompatibility(['--release'])),

@@ -35,3 +35,13 @@ export async function checkFiles({ files }) {
   if (missing.length > 0) throw new Error(`The tarball lacks ${missing.join(', ')}`);
   if (unexpected.length > 0) throw new Error(`The tarball should not contain ${unexpected.join(', ')}`);
 }
+
+/** A dry run of `npm publish` has no warning about the package. It needs no account, so npm may ask for a login. */
+export async function checkDryRun() {
+  const output = await mustRun('npm', ['publish', '--dry-run', '--loglevel=notice', '--color=false']);
+  const warnings = output
+    .split('\n')
+    .filter((line) => /^npm warn/i.test(line) && !line.includes('logged in'));
+  if (warnings.length > 0) throw new Error(warnings.join('\n'));
+  if (!output.includes('public access')) throw new Error('npm would not publish the package as public.');
+}
