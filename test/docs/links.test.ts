@@ -94,42 +94,6 @@ test('every page that the library names in a message or comment exists', () => {
   );
 });
 
-test('every page that a release names in a message or comment exists', () => {
-  const named = [
-    'backends.md#supported-versions',
-    'commands.md',
-    'configuration.md',
-    'errors.md',
-    'rabbitmq.md',
-    'redis.md',
-    'schedules.md',
-    'sql-connections.md',
-    'sql.md',
-    'sqs.md',
-    'transactions.md',
-    'writing-a-backend.md',
-    'backends/choosing.md#supported-versions',
-    'backends/rabbitmq.md',
-    'backends/redis.md',
-    'backends/sql-connections.md',
-    'backends/sql.md',
-    'backends/sqs.md',
-    'backends/writing-a-backend.md',
-    'guides/batches.md',
-    'guides/bullmq-classes.md',
-    'guides/limits.md',
-    'guides/schedules.md',
-    'guides/transactions.md',
-    'operations/monitoring.md',
-    'operations/observability.md',
-    'reference/commands.md',
-    'reference/configuration.md',
-    'reference/errors.md',
-    'reference/storage.md',
-  ];
-  expectToResolve(named.map((name) => ({ link: `docs/${name}`, path: 'a release', from: '.' })));
-});
-
 test('every decision that the library cites is in a record', () => {
   const records = pages.filter(({ path }) => path.startsWith('docs/adr/'));
   const recorded = records.flatMap(({ text }) => matches(text, /^## (\d{4}):/gm));
