@@ -2,6 +2,8 @@ import { relative, resolve } from 'node:path';
 import ts from 'typescript';
 import { beforeAll, expect, test } from 'vitest';
 import manifest from '../../package.json' with { type: 'json' };
+import { formatted } from '../../scripts/format.mjs';
+import { apiPage, exportsOf } from './api-page.js';
 import { codeBlocks, pages } from './pages.js';
 
 const EXTENSIONS: Readonly<Record<string, string>> = {
@@ -15,9 +17,12 @@ const EXTENSIONS: Readonly<Record<string, string>> = {
 /** Its settings would apply to every other example. The build of the sample compiles it. */
 const QUEUE_TYPES = 'sample/queue-types.ts';
 
-const ENTRY_POINTS = Object.keys(manifest.exports)
-  .filter((path) => path !== './package.json')
-  .map((path) => resolve('lib', `${path === '.' ? 'index' : path}.ts`));
+/** The source file of each import path. */
+const ENTRY_POINTS = new Map(
+  Object.keys(manifest.exports)
+    .filter((path) => path !== './package.json')
+    .map((path) => [manifest.name + path.slice(1), resolve('lib', `${path === '.' ? 'index' : path}.ts`)]),
+);
 
 /** The TypeScript files that pages show, and the unmarked blocks, each as a module named after its page and line. */
 function examples(): { files: string[]; inline: Map<string, string> } {
@@ -61,7 +66,7 @@ beforeAll(() => {
   const options = compilerOptions();
   host = ts.createCompilerHost(options);
   host.readFile = (path) => inline.get(path) ?? ts.sys.readFile(path);
-  program = ts.createProgram([...files, ...inline.keys(), ...ENTRY_POINTS], options, host);
+  program = ts.createProgram([...files, ...inline.keys(), ...ENTRY_POINTS.values()], options, host);
 }, 300_000);
 
 test('every example compiles against the library', { timeout: 300_000 }, () => {
@@ -81,11 +86,14 @@ test('every example compiles against the library', { timeout: 300_000 }, () => {
 });
 
 test('every export has a doc comment that is more than a tag', { timeout: 300_000 }, () => {
-  const checker = program.getTypeChecker();
-  const undocumented = ENTRY_POINTS.flatMap((file) =>
-    checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)!)!),
-  )
-    .map((symbol) => (symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol))
-    .filter((symbol) => symbol.getDocumentationComment(checker).length === 0);
+  const undocumented = [...ENTRY_POINTS.values()]
+    .flatMap((file) => exportsOf(program, file))
+    .filter(({ comment }) => comment === '');
   expect(undocumented.map(({ name }) => name)).toEqual([]);
+});
+
+test('the API reference is current', { timeout: 300_000 }, async () => {
+  const page = 'docs/reference/api.md';
+  const exports = new Map([...ENTRY_POINTS].map(([path, file]) => [path, exportsOf(program, file)]));
+  await expect(await formatted(page, apiPage(exports))).toMatchFileSnapshot(resolve(page), 'npm run docs');
 });

@@ -33,7 +33,11 @@ const logEvents = inLibrary(/'((?:job|worker)\.[a-z]+(?:-[a-z]+)*)'/g);
 const telemetryNames = inLibrary(/'((?:messaging|kinetis_queue|error)\.[\w.]+)'/g, 'lib/telemetry/');
 
 describe('the docs mention', () => {
-  const text = docs.map((page) => page.text).join('\n');
+  // The generated list of exports does not count as an explanation.
+  const text = docs
+    .filter(({ path }) => path !== 'docs/reference/api.md')
+    .map((page) => page.text)
+    .join('\n');
   const quoted = matches(withoutCodeBlocks(text), /`[^`\n]+`|^#+ .*/gm).join('\n');
   const commandLines = matches(text, COMMAND_LINE).join('\n');
   const mentions = (name: string) =>
