@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { mustRun, root, run } from '../run.mjs';
 import { withServers } from './servers.mjs';
 
-/** Nest's own optional packages, as docs/operations/deploying.md lists them. */
+/** Nest's own optional packages, as docs/operations/bundling.md lists them. */
 const EXTERNAL = [
   '@nestjs/microservices',
   '@nestjs/websockets',
