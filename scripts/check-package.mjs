@@ -27,7 +27,7 @@ import {
 } from './package/bullmq-application.mjs';
 import { BUNDLES, checkBundle } from './package/bundles.mjs';
 import { COMPILERS, compileWith, installCompilers } from './package/compilers.mjs';
-import { followPage } from './package/getting-started/check.mjs';
+import { checkTutorial } from './package/getting-started/check.mjs';
 import { checkDryRun, checkFiles, pack } from './package/pack.mjs';
 import { binOf, mustRun, root } from './run.mjs';
 
@@ -83,15 +83,9 @@ export function checkGitInstall() {
   });
 }
 
-/** Follows the getting started guide in projects made by `nest new`. */
+/** Follows the tutorial in projects made by `nest new`, and runs the manual's deployment files and commands there. */
 export function checkGettingStarted() {
-  return runChecks(async (check, folder) => {
-    const packed = await packBuilt(folder);
-    const follow = (nest) =>
-      check(`the getting started guide works on Nest ${nest}`, () => followPage(nest, packed, folder));
-    // Both run at once, because each mostly waits for the registry.
-    await Promise.all([12, 11].map(follow));
-  });
+  return runChecks(async (check, folder) => checkTutorial(check, await packBuilt(folder), folder));
 }
 
 async function checkContents(check, packed) {

@@ -1,49 +1,59 @@
-// node scripts/package/getting-started/check.mjs [11|12]: follows the getting started guide with the last build of the
-// library, and prints each command with its output.
-import { copyFile, mkdir, mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+// The release step nest-new: follows the tutorial, and then runs the manual's deployment files and commands on its result.
+import { copyFile, mkdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { pack } from '../pack.mjs';
 import { withServers } from '../servers.mjs';
+import { buildShopImage, deploy, PLATFORMS } from './deployment.mjs';
+import { pagesWithCommands } from './read-commands.mjs';
 import { readWalkthrough } from './read-page.mjs';
 import { Walk } from './walk.mjs';
 
-async function followAll(walk, steps, nest) {
-  // The steps for one version of Nest create the project, wherever the page shows them.
-  const creation = steps.filter(({ conditions }) => conditions.length > 0);
-  const common = steps.filter(({ conditions }) => conditions.length === 0);
-  await withServers(['postgres'], ([{ env }]) =>
-    walk.follow([...creation, ...common], [`nest ${nest}`], { DATABASE_URL: env.DB_URL }),
-  );
-}
+const NEWEST_NEST = '12';
 
-/** Follows the guide in a new Nest 11 or 12 project in `folder`. Returns the commands and their output. */
-export async function followPage(nest, { tarball }, folder) {
-  const place = join(folder, `nest-new-${nest}`);
-  await mkdir(place);
-  await copyFile(tarball, join(place, basename(tarball)));
+/** Builds the tutorial's application in `folder`. */
+async function followTutorial(nest, tarball, folder) {
+  await mkdir(folder);
+  await copyFile(tarball, join(folder, basename(tarball)));
   const steps = await readWalkthrough();
-  const walk = new Walk(place, { commonJs: nest === 11 });
-  try {
-    await followAll(walk, steps, nest);
-  } finally {
-    await walk.end();
-  }
-  return walk.commands;
+  // The steps for one version of Nest create the project, wherever the page shows them.
+  const creation = steps.filter(({ conditions }) => conditions.includes(`nest ${nest}`));
+  const common = steps.filter(({ conditions }) => conditions.length === 0);
+  if (creation.length === 0) throw new Error(`The tutorial has no steps for Nest ${nest}.`);
+  await withServers(['postgres'], async ([{ env }]) => {
+    const walk = new Walk(folder, { commonJs: nest === '11' });
+    try {
+      await walk.follow([...creation, ...common], [`nest ${nest}`], { DATABASE_URL: env.DB_URL });
+    } finally {
+      await walk.end();
+    }
+  });
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const nest = Number(process.argv[2] ?? 12);
-  const folder = await mkdtemp(join(tmpdir(), 'kinetis-getting-started-'));
-  try {
-    const commands = await followPage(nest, await pack(folder), folder);
-    for (const { command, seconds, output } of commands) {
-      console.log(`$ ${command}${seconds === undefined ? '' : ` # ${seconds.toFixed(1)} s`}`);
-      console.log(output().trimEnd());
-    }
-    console.log(`${commands.length} commands in all`);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
+async function checkDeployment(check, nest, folder) {
+  const building = buildShopImage(join(folder, 'shop'), join(folder, 'image'));
+  if (!(await check(`the replayed Dockerfile builds on Nest ${nest}`, () => building))) return;
+  const image = await building;
+  for (const name of Object.keys(PLATFORMS))
+    await check(`the replayed ${name} deployment runs a job on Nest ${nest}`, () => deploy(name, image));
+}
+
+async function checkCommands(check, project) {
+  // This module imports the library, which may not have been built when the process started.
+  const { runBlock } = await import('./commands.mjs');
+  for (const { path, blocks } of await pagesWithCommands()) {
+    for (const block of blocks)
+      await check(`the commands at ${path}:${block.line} work`, () => runBlock(block, project));
   }
+}
+
+/** Runs each check through `check(title, body)`. KINETIS_TEST_NEST selects the versions of Nest. */
+export async function checkTutorial(check, { tarball }, parent) {
+  async function checkOn(nest) {
+    const folder = join(parent, `nest-new-${nest}`);
+    if (!(await check(`the tutorial works on Nest ${nest}`, () => followTutorial(nest, tarball, folder))))
+      return;
+    await checkDeployment(check, nest, folder);
+    if (nest === NEWEST_NEST) await checkCommands(check, join(folder, 'shop'));
+  }
+  // The versions run at once, because each often waits for the registry.
+  await Promise.all((process.env.KINETIS_TEST_NEST || `${NEWEST_NEST},11`).split(',').map(checkOn));
 }

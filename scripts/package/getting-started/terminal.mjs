@@ -29,6 +29,14 @@ export class Terminal {
     this.#closed = once(this.#child, 'close').then(([code, signal]) => code ?? signal);
   }
 
+  get pid() {
+    return this.#child.pid;
+  }
+
+  get hasExited() {
+    return this.#child.exitCode !== null || this.#child.signalCode !== null;
+  }
+
   get output() {
     return this.#printed.replace(ESCAPES, '');
   }
@@ -36,6 +44,17 @@ export class Terminal {
   /** The exit code, or the name of the signal that ended it. */
   end() {
     return this.#closed;
+  }
+
+  /** Throws unless the command exits with this code. A command that takes longer than `seconds` is killed. */
+  async expectExit(expected, seconds = 180) {
+    const timer = setTimeout(() => this.#signal('SIGKILL'), seconds * 1_000);
+    const code = await this.#closed;
+    clearTimeout(timer);
+    if (code !== expected)
+      throw new Error(
+        `Expected exit code ${expected}, but got ${code}. It printed:\n${this.output.slice(-4_000)}`,
+      );
   }
 
   /** Waits until `accept` returns true for the output. Throws if the command exits or three minutes pass. */
@@ -68,6 +87,16 @@ export class Terminal {
     const code = await this.#closed;
     clearTimeout(timer);
     return code;
+  }
+
+  /** Sends SIGTERM to the command, but not to its children. */
+  terminate() {
+    this.#child.kill('SIGTERM');
+  }
+
+  async kill() {
+    if (!this.hasExited) this.#signal('SIGKILL');
+    await this.#closed;
   }
 
   #signal(signal) {

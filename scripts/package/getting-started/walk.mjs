@@ -1,12 +1,13 @@
 import { join } from 'node:path';
 import { freePort } from '../../../test/support/network/free-port.mjs';
+import { untilListening } from './listening.mjs';
 import { missingLine } from './printed.mjs';
 import { addMembers, readerEnvironment, withValues, writePageFile } from './project.mjs';
 import { Terminal } from './terminal.mjs';
 
 /** Runs the steps of the guide, and compares their output with what the guide shows. */
 export class Walk {
-  /** Every command so far, with what it printed. */
+  /** Every command so far. */
   commands = [];
   #folder;
   #commonJs;
@@ -62,11 +63,10 @@ export class Walk {
   async #run({ text }) {
     this.#lastOutput = '';
     for (const command of text.split('\n')) {
+      if (command.includes('localhost:3000')) await untilListening(this.#port);
       const terminal = this.#open(command);
       if (terminal === null) continue;
-      const start = performance.now();
       const code = await terminal.end();
-      this.commands.at(-1).seconds = (performance.now() - start) / 1_000;
       if (code !== 0) throw new Error(`${command} exited with ${code}:\n${terminal.output.slice(-4_000)}`);
       this.#lastOutput += terminal.output;
     }
@@ -104,7 +104,7 @@ export class Walk {
     const env = { ...readerEnvironment(), PORT: this.#port, npm_config_yes: 'true' };
     const terminal = command.startsWith('cd ') ? null : new Terminal(command, { cwd: this.#folder, env });
     if (terminal === null) this.#folder = join(this.#folder, command.slice(3));
-    this.commands.push({ command: typed.replace(/^exec /, ''), output: () => terminal?.output ?? '' });
+    this.commands.push(typed);
     return terminal;
   }
 }

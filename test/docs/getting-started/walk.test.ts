@@ -20,8 +20,7 @@ async function follow(page: string, { commonJs = false, holding = ['here'], inst
   } finally {
     await walk.end();
   }
-  const commands: string[] = walk.commands.map(({ command }: { command: string }) => command);
-  return { folder, commands };
+  return { folder, commands: walk.commands };
 }
 
 test('commands are done in order, and those for another place are left out', async () => {

@@ -1,8 +1,9 @@
+// The settings of the deployment files whose effect the replay in the release step nest-new cannot observe.
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { readFlags } from '../../../lib/module/configuration/flags.js';
+import { parse } from 'yaml';
 import { WORKER_OPTIONS } from '../../../lib/module/configuration/worker-options.js';
 import { temporaryFolder } from '../../support/sql/sqlite-queue.js';
 
@@ -11,13 +12,9 @@ const settings = new Map(
   [...unit.matchAll(/^(\w+)=(.*)$/gm)].map(([, name = '', value = '']) => [name, value]),
 );
 
-test('the unit starts node itself, with flags that a worker takes', () => {
-  const [node, script, ...flags] = (settings.get('ExecStart') ?? '').split(' ');
-  expect([node, script]).toEqual(['/usr/bin/node', 'dist/worker']);
-  expect(readFlags(WORKER_OPTIONS, flags).given).toMatchObject({
-    queues: ['mail', 'default'],
-    concurrency: 10,
-  });
+test('Kubernetes gives a stopping worker 10 s more than the shutdown timeout', () => {
+  const { spec } = parse(readFileSync('docs/deploying/kubernetes/worker.yaml', 'utf8')).spec.template;
+  expect(spec.terminationGracePeriodSeconds).toBe(WORKER_OPTIONS.shutdownTimeoutSeconds.default + 10);
 });
 
 test('the unit signals the worker alone, and gives it 10 s more than the shutdown timeout', () => {
@@ -27,7 +24,7 @@ test('the unit signals the worker alone, and gives it 10 s more than the shutdow
   expect(settings.get('TimeoutStopSec')).toBe(String(fallback + 10));
 });
 
-test('the unit is started again after each exit code but the one that a restart does not mend', () => {
+test('the unit restarts the worker unless its configuration is invalid', () => {
   expect(settings.get('Restart')).toBe('always');
   expect(settings.get('RestartPreventExitStatus')).toBe('64');
 });
