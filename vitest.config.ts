@@ -26,7 +26,13 @@ export default defineConfig({
   test: {
     include: ['test/**/*.test.ts'],
     // These have their own runners.
-    exclude: [...configDefaults.exclude, 'test/package/node24/**', 'test/compat/**', 'test/backends/orms/**'],
+    exclude: [
+      ...configDefaults.exclude,
+      'test/package/node24/**',
+      'test/compat/**',
+      'test/backends/orms/**',
+      'test/recipes/**',
+    ],
     globalSetup: process.env['KINETIS_TEST_SERVER'] ? ['test/support/server-version.ts'] : [],
     setupFiles: ['test/support/setup.ts'],
     env: {

@@ -87,6 +87,19 @@ async function ormTests(run) {
   return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
 }
 
+/** Installs the libraries of test/recipes unless they are current, and follows the pages of docs/recipes. */
+async function recipeTests(run) {
+  if (!run.backends.includes('postgres')) return null;
+  const cwd = join(root, 'test/recipes');
+  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
+    await mustRun('npm', ['ci'], { cwd });
+  // Some of the libraries need a newer Node. Its package gets the binary in an install script.
+  if (!existsSync(join(cwd, 'node_modules/node/bin/node')))
+    await mustRun('npm', ['rebuild', 'node', '--ignore-scripts=false'], { cwd });
+  const vitestArguments = ['--config=test/recipes/vitest.config.ts', ...run.vitestArguments];
+  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+}
+
 function variantTests(run) {
   const backends = run.backends.filter((name) => VARIANTS.includes(name));
   return backends.length === 0 ? null : serverTests({ ...run, backends });
@@ -187,6 +200,7 @@ export const TIERS = {
       typescript: general(checkCompilers),
       'publish-dry-run': general(checkPublishing),
       'nest-new': general(checkGettingStarted),
+      recipes: recipeTests,
       'git-install': general(checkGitInstall),
       compat: general(() => checkCompatibility(['--release'])),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),

@@ -17,6 +17,9 @@ const EXTENSIONS: Readonly<Record<string, string>> = {
 /** Its settings would apply to every other example. The build of the sample compiles it. */
 const QUEUE_TYPES = 'sample/queue-types.ts';
 
+/** These files need other libraries. The release step `recipes` compiles them. */
+const RECIPES = 'test/recipes/';
+
 /** The source file of each import path. */
 const ENTRY_POINTS = new Map(
   Object.keys(manifest.exports)
@@ -33,7 +36,8 @@ function examples(): { files: string[]; inline: Map<string, string> } {
       const file = /^file: ([^#]+)/.exec(marker)?.[1];
       const extension = EXTENSIONS[language];
       if (file !== undefined) {
-        if (/\.[cm]?ts$/.test(file) && file !== QUEUE_TYPES) files.push(resolve(file));
+        if (/\.[cm]?ts$/.test(file) && file !== QUEUE_TYPES && !file.startsWith(RECIPES))
+          files.push(resolve(file));
       } else if (extension !== undefined && !/^not compiled: \S/.test(marker)) {
         inline.set(resolve(`${path}.line-${line}.${extension}`), code);
       }

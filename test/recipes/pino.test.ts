@@ -1,0 +1,60 @@
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { eventually, Shop } from './support/shop.js';
+
+let shop: Shop;
+
+beforeAll(async () => {
+  shop = await Shop.create('pino');
+  await shop.follow('pino');
+  shop.addFixture('logging-jobs.ts');
+  await shop.run('npm run build');
+});
+
+afterAll(() => shop.remove());
+
+const linesOf = (output: string) =>
+  output
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+
+test.each(['a worker process', 'an in-app worker'])(
+  "the lines of a handler and its services have the job's id in %s",
+  async (mode) => {
+    const isInApp = mode === 'an in-app worker';
+    const web = await shop.startWeb({ RUN_WORKER: String(isInApp) });
+    const worker = isInApp ? web : shop.start(['dist/worker', '--concurrency=10']);
+    const ids: string[] = await (await web.post('/jobs')).json();
+    await eventually(() => expect(worker.output().match(/"job\.succeeded"/g)).toHaveLength(5));
+    await worker.stop();
+
+    const lines = linesOf(worker.output());
+    for (const id of ids) {
+      const { job } = lines.find((line) => line.event === 'job.succeeded' && line.id === id);
+      const own = lines.filter(({ jobId }) => jobId === id);
+      const fields = { msg: expect.stringContaining(id), jobName: job, jobAttempt: 1 };
+      expect(own).toMatchObject([
+        { context: 'Handler', ...fields },
+        { context: 'Mailer', ...fields },
+      ]);
+      expect(own[0]).not.toHaveProperty('req');
+      expect(own[0].pid !== worker.pid).toBe(job === 'Isolated');
+    }
+    expect(lines.filter(({ level }) => typeof level !== 'number')).toEqual([]);
+    expect(lines).toContainEqual(expect.objectContaining({ event: 'worker.stopped' }));
+  },
+);
+
+test("requests are logged without the dashboard's password and without cookies", async () => {
+  const web = await shop.startWeb();
+  const login = btoa('ada:change-me');
+  const headers = { authorization: `Basic ${login}`, cookie: 'session=old-secret' };
+  expect((await fetch(`${web.url}/queues`, { headers })).status).toBe(200);
+  await web.post('/jobs');
+  await eventually(() => expect(web.output()).toContain('"set-cookie"'));
+  await web.stop();
+
+  expect(web.output()).toContain('"authorization"');
+  for (const secret of [login, 'change-me', 'old-secret', 'new-secret'])
+    expect(web.output()).not.toContain(secret);
+});

@@ -1,0 +1,16 @@
+import { Test } from '@nestjs/testing';
+import { drain } from '@kinetis/nestjs-queue/testing';
+import { expect, it, onTestFinished } from 'vitest';
+import { PrismaService } from '../src/database/prisma.service.js';
+import { AppModule } from '../src/app.module.js';
+import { OrdersService } from '../src/orders/orders.service.js';
+
+it('creates one invoice for an order', { timeout: 30_000 }, async () => {
+  const app = await Test.createTestingModule({ imports: [AppModule] }).compile();
+  onTestFinished(() => app.close());
+
+  const orderId = await app.get(OrdersService).place(4900);
+  await drain(app);
+
+  expect(await app.get(PrismaService).invoice.count({ where: { orderId } })).toBe(1);
+});

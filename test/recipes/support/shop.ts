@@ -1,0 +1,196 @@
+import assert from 'node:assert';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, cpSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { delimiter, dirname, join, resolve } from 'node:path';
+import { onTestFinished, vi } from 'vitest';
+import manifest from '../../../package.json' with { type: 'json' };
+import { mustRun } from '../../../scripts/run.mjs';
+import { createDatabase, type Database } from '../../backends/orms/databases.js';
+import { codeBlocks, matches } from '../../docs/pages.js';
+import libraries from '../package.json' with { type: 'json' };
+
+const NEST_TEMPLATE = 'node_modules/@nestjs/schematics/dist/lib/application/files/ts-esm';
+const PAGE_URL = 'postgresql://postgres@localhost:5432/shop';
+
+/** The programs run on the Node of this package, and `npx` installs nothing. */
+const ENV = {
+  HOME: process.env['HOME'],
+  PATH: [resolve('test/recipes/node_modules/node/bin'), process.env['PATH']].join(delimiter),
+  NO_COLOR: '1',
+  NODE_COMPILE_CACHE: resolve('test/recipes/build/compile-cache'),
+  npm_config_offline: 'true',
+  npm_config_yes: 'false',
+  npm_config_update_notifier: 'false',
+};
+
+export const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
+  vi.waitFor(check, { timeout: 120_000, interval: 200 });
+
+/** The tutorial's application. It is below this package, so it finds the libraries there. */
+export class Shop {
+  private constructor(
+    readonly folder: string,
+    readonly database: Database,
+    readonly testDatabase: Database,
+  ) {}
+
+  static async create(name: string): Promise<Shop> {
+    const folder = resolve('test/recipes/build', `${name}-${process.pid}`);
+    rmSync(folder, { recursive: true, force: true });
+    const shop = new Shop(folder, await createDatabase('postgresql'), await createDatabase('postgresql'));
+    shop.#createProject();
+    shop.#installQueue();
+    await shop.run(`npx kinetis-queue migrate --url=${shop.database.url}`);
+    await shop.run('npm pkg set kinetis-queue.config=dist/queue.config.js kinetis-queue.envFile=.env');
+    return shop;
+  }
+
+  #createProject(): void {
+    this.copy('test/docs/getting-started/shop', 'src');
+    for (const file of ['tsconfig.json', 'tsconfig.build.json', 'nest-cli.json']) {
+      const template = readFileSync(join(NEST_TEMPLATE, file), 'utf8');
+      this.write(file, template.replace('<%= strict %>', 'true').replace('<%= specFileSuffix %>', 'spec'));
+    }
+    this.write('vitest.config.mjs', "export default { test: { include: ['test/*.e2e-spec.ts'] } };");
+    const scripts = { build: 'nest build', 'test:e2e': 'vitest run' };
+    this.write(
+      'package.json',
+      JSON.stringify({ name: 'shop', type: 'module', scripts, dependencies: libraries.dependencies }),
+    );
+    this.write('.env', `DATABASE_URL=${this.database.url}\nDASHBOARD_PASSWORD=change-me\n`);
+    this.copy('docs/deploying/Dockerfile', 'Dockerfile');
+  }
+
+  /** A link would make the package load the repository's copy of Nest. */
+  #installQueue(): void {
+    const installed = join('node_modules', manifest.name);
+    for (const path of ['package.json', 'dist/lib']) this.copy(path, join(installed, path));
+    const cli = join(this.folder, installed, manifest.bin['kinetis-queue']);
+    const bin = join(this.folder, 'node_modules/.bin');
+    chmodSync(cli, 0o755);
+    mkdirSync(bin);
+    symlinkSync(cli, join(bin, 'kinetis-queue'));
+    symlinkSync(resolve('test/recipes/support/prisma.mjs'), join(bin, 'prisma'));
+  }
+
+  /**
+   * Does what a recipe says. A `file:` block is written and a `diff` block is applied, each to the last path that the
+   * text before it names. An `sh` block is run, unless it needs a job's id.
+   */
+  async follow(recipe: string): Promise<void> {
+    const text = readFileSync(`docs/recipes/${recipe}.md`, 'utf8');
+    for (const { language, code, marker, line } of codeBlocks(text)) {
+      const before = text.split('\n').slice(0, line).join('\n');
+      const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma)|Dockerfile)`/g).at(-1)!;
+      if (marker.startsWith('file: ')) this.write(path, code);
+      else if (language === 'diff') this.#patch(path, code);
+      else if (language === 'sh' && !code.includes('<id>')) await this.#runBlock(code);
+    }
+  }
+
+  #patch(path: string, diff: string): void {
+    for (const hunk of diff.trimEnd().split(/\n *\/\/ …\n/)) {
+      const without = (sign: string): string =>
+        hunk
+          .split('\n')
+          .filter((line) => !line.startsWith(sign))
+          .map((line) => line.slice(1))
+          .join('\n');
+      this.replace(path, without('+'), without('-'));
+    }
+  }
+
+  async #runBlock(code: string): Promise<void> {
+    const installs = /^npm install (?:--save-dev )?(.*)/gm;
+    const installed = Object.entries(libraries.dependencies).flatMap(([name, version]) => [
+      name,
+      `${name}@${version.split('.')[0]}`,
+    ]);
+    for (const name of matches(code, installs).flatMap((list) => list.split(' ')))
+      assert(installed.includes(name), `test/recipes/package.json lacks ${name}.`);
+    await this.run(
+      code
+        .replaceAll(installs, '')
+        .replaceAll(`${PAGE_URL}_test`, this.testDatabase.url)
+        .replaceAll(PAGE_URL, this.database.url),
+    );
+  }
+
+  read(path: string): string {
+    return readFileSync(join(this.folder, path), 'utf8');
+  }
+
+  write(path: string, text: string): void {
+    mkdirSync(dirname(join(this.folder, path)), { recursive: true });
+    writeFileSync(join(this.folder, path), text);
+  }
+
+  copy(source: string, path: string): void {
+    cpSync(source, join(this.folder, path), { recursive: true });
+  }
+
+  replace(path: string, old: string, text: string): void {
+    assert(this.read(path).includes(old), `${path} lacks these lines:\n${old}`);
+    this.write(
+      path,
+      this.read(path).replace(old, () => text),
+    );
+  }
+
+  /** Adds the `FixtureModule` of a file in this folder to the application. */
+  addFixture(file: string): void {
+    this.copy(join(import.meta.dirname, file), 'src/fixture.ts');
+    this.replace(
+      'src/app.module.ts',
+      '@Module({',
+      "import { FixtureModule } from './fixture.js';\n@Module({",
+    );
+    this.replace('src/app.module.ts', 'imports: [', 'imports: [FixtureModule,');
+  }
+
+  run(script: string): Promise<string> {
+    return mustRun('sh', ['-ec', script], { cwd: this.folder, env: ENV });
+  }
+
+  /** Starts Node for the current test. `stop()` sends SIGTERM and returns the exit code. */
+  start(args: string[], env: Record<string, string> = {}) {
+    const child = spawn('node', args, { cwd: this.folder, env: { ...ENV, ...env } });
+    const closed = once(child, 'close');
+    let output = '';
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk));
+    onTestFinished(() => {
+      child.kill('SIGKILL');
+      console.log(output);
+    });
+    async function stop(): Promise<number | null> {
+      child.kill('SIGTERM');
+      return (await closed)[0];
+    }
+    return { pid: child.pid, output: () => output, stop };
+  }
+
+  async startWeb(env: Record<string, string> = {}) {
+    const port = await freePort();
+    const web = this.start(['dist/main'], { ...env, PORT: String(port) });
+    const url = `http://127.0.0.1:${port}`;
+    await eventually(() => fetch(`${url}/health`));
+    const post = (path: string, body: Record<string, string> = {}) =>
+      fetch(url + path, { method: 'POST', body: new URLSearchParams(body) });
+    return { ...web, url, post };
+  }
+
+  async remove(): Promise<void> {
+    await Promise.all([this.database.drop(), this.testDatabase.drop()]);
+    rmSync(this.folder, { recursive: true });
+  }
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer().listen(0);
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return port;
+}
