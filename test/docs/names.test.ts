@@ -10,8 +10,8 @@ import { variablesOf } from '../../lib/module/configuration/variables.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import { librarySources, matches, pages, withoutCodeBlocks } from './pages.js';
 
-/** The changelog documents nothing, and it may name what was removed. */
-const docs = pages.filter(({ path }) => path !== 'CHANGELOG.md');
+/** The changelog documents nothing, and it may name what was removed. The API reference is generated from the code. */
+const docs = pages.filter(({ path }) => path !== 'CHANGELOG.md' && path !== 'docs/reference/api.md');
 const sources = librarySources();
 
 const COMMAND_LINE = /(?:npx kinetis-queue|dist\/worker\S*) ([^`|#\n]*)/g;
@@ -33,11 +33,7 @@ const logEvents = inLibrary(/'((?:job|worker)\.[a-z]+(?:-[a-z]+)*)'/g);
 const telemetryNames = inLibrary(/'((?:messaging|kinetis_queue|error)\.[\w.]+)'/g, 'lib/telemetry/');
 
 describe('the docs mention', () => {
-  // The generated list of exports does not count as an explanation.
-  const text = docs
-    .filter(({ path }) => path !== 'docs/reference/api.md')
-    .map((page) => page.text)
-    .join('\n');
+  const text = docs.map((page) => page.text).join('\n');
   const quoted = matches(withoutCodeBlocks(text), /`[^`\n]+`|^#+ .*/gm).join('\n');
   const commandLines = matches(text, COMMAND_LINE).join('\n');
   const mentions = (name: string) =>
