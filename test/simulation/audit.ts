@@ -2,7 +2,7 @@
 import type { QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
 import { clock } from './clock.js';
-import { broken, type Ledger } from './ledger.js';
+import { broken, type Ledger, type Run } from './ledger.js';
 import { isTracked } from './plan.js';
 
 /** These hold only without faults. */
@@ -52,7 +52,11 @@ export async function auditStarts(ledger: Ledger, { queue }: QueueClient) {
     const history = (await queue.job(job.id).details())?.startHistory;
     if (history === undefined || history.mayHaveGaps) continue;
     const count = history.starts.length + history.dropped;
-    const calls = job.runs.filter(({ step }) => !step).length;
+    // The starts are part of the status. An untracked job gets one with its steps, and a removal deletes it.
+    const isRecorded = ({ at, process }: Run) =>
+      !(job.plan.class === 'gains-steps' && !isTracked(job.plan) && process.version === 'old') &&
+      !(job.tags.has('copy') && ledger.had(job, /^remove/, at));
+    const calls = job.runs.filter((run) => !run.step && isRecorded(run)).length;
     if (count < calls)
       ledger.report(broken`wrong-status: ${job} ran ${calls} times, but its history has ${count} starts.`);
   }
