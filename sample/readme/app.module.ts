@@ -8,7 +8,6 @@ import { MailModule } from './mail.module.js';
   imports: [
     MailModule,
     ConfigModule.forRoot({ isGlobal: true }),
-    // #region connections
     KinetisQueueModule.forRootAsync({
       connections: ['default', 'ledger'], // each becomes injectable
       inject: [ConfigService],
@@ -17,7 +16,6 @@ import { MailModule } from './mail.module.js';
         ledger: memory(),
       }),
     }),
-    // #endregion
   ],
 })
 export class AppModule {}

@@ -5,12 +5,10 @@ import { SendWelcomeEmail } from './send-welcome-email.job.js';
 
 @Injectable()
 export class Welcomes {
-  // #region inject
   constructor(
     private readonly queue: Queue, // the connection "default"
     @InjectQueue('ledger') private readonly ledger: Queue,
   ) {}
-  // #endregion
 
   welcome(email: string, token: string): Promise<string> {
     return this.queue.push(new SendWelcomeEmail(email, token, new Date()), { delaySeconds: 1 });

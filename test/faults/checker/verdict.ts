@@ -1,6 +1,6 @@
 import type { HistoryEntry } from '../history/entries.js';
 
-/** A delivery guarantee of docs/guides/concepts.md, a promise of a feature, or `run` for a condition that makes the run valid. */
+/** A delivery guarantee of docs/reference/attempts.md, a promise of a feature, or `run` for a condition that makes the run valid. */
 export type Promised = 'P1' | 'P2' | 'P3' | 'P4' | 'P5' | 'P6' | 'P7' | 'features' | 'run';
 
 /** A broken rule, with the history entries that show it. */

@@ -10,7 +10,7 @@ export function reportPage(fields: readonly Field[], options: MatrixOptions): st
   const runs = runsOf(ran);
   return `# Fault testing
 
-These tests kill workers and servers and cut connections, and then check the [delivery guarantees](../guides/concepts.md#delivery-guarantees).
+These tests kill workers and servers and cut connections, and then check the [delivery guarantees](attempts.md#delivery-guarantees).
 
 <!-- prettier-ignore-start -->
 
