@@ -1,30 +1,17 @@
 import { existsSync, readdirSync } from 'node:fs';
-import { join, relative, resolve } from 'node:path';
-import ts from 'typescript';
+import { join, resolve } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
+import { binOf, runNode } from '../../../scripts/run.mjs';
 
 const folder = resolve('test/package/types');
 const builtTypes = resolve('dist/lib/index.d.ts');
 
-/** Compiles the cases against the built declarations; answers the complaints of each file. */
-function compile(config: string): Map<string, string[]> {
-  const { config: raw } = ts.readConfigFile(join(folder, config), ts.sys.readFile);
-  const { fileNames, options } = ts.parseJsonConfigFileContent(
-    raw,
-    ts.sys,
-    folder,
-    undefined,
-    join(folder, config),
-  );
-  const complaints = new Map<string, string[]>(fileNames.map((file) => [relative(folder, file), []]));
-  for (const diagnostic of ts.getPreEmitDiagnostics(ts.createProgram(fileNames, options))) {
-    const file =
-      diagnostic.file === undefined ? '(configuration)' : relative(folder, diagnostic.file.fileName);
-    const line = diagnostic.file?.getLineAndCharacterOfPosition(diagnostic.start ?? 0).line ?? -1;
-    const text = ts.flattenDiagnosticMessageText(diagnostic.messageText, ' ');
-    complaints.set(file, [...(complaints.get(file) ?? []), `line ${line + 1}: ${text}`]);
-  }
-  return complaints;
+/** Compiles the cases against the built declarations. Each error begins with the path of its file. */
+async function compile(config: string) {
+  const args = [binOf('typescript-7', 'tsc'), '-p', config, '--noEmit', '--pretty', 'false', '--listFiles'];
+  const { code, output } = await runNode(args, { cwd: folder, capture: true });
+  const lines = output.split('\n');
+  return { code, lines, errors: lines.filter((line) => line.includes('error TS')) };
 }
 
 const casesOf = (...folders: string[]): string[] =>
@@ -35,18 +22,20 @@ describe.each([
   { mode: 'strictNullChecks off', config: 'tsconfig.loose.json', cases: casesOf('both') },
   { mode: 'strictJobs', config: 'tsconfig.strict-jobs.json', cases: casesOf('strict-jobs') },
 ])('with $mode', ({ config, cases }) => {
-  let complaints: Map<string, string[]>;
+  let result: Awaited<ReturnType<typeof compile>>;
 
-  beforeAll(() => {
+  beforeAll(async () => {
     if (!existsSync(builtTypes)) throw new Error(`Expected ${builtTypes}; run "npm run build:lib" first.`);
-    complaints = compile(config);
+    result = await compile(config);
   });
 
   test.each(cases)('%s compiles, and what it expects to be refused is refused', (file) => {
-    expect(complaints.get(file)).toEqual([]);
+    expect(result.lines).toContain(join(folder, file));
+    expect(result.errors.filter((error) => error.startsWith(file))).toEqual([]);
   });
 
   test('no other file complains', () => {
-    expect([...complaints.keys()].filter((file) => !cases.includes(file))).toEqual([]);
+    expect(result.errors).toEqual([]);
+    expect(result.code).toBe(0);
   });
 });
