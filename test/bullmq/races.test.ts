@@ -72,6 +72,7 @@ test('a child with removeOnComplete runs once if a repair pushes it again', asyn
 
 test.for(['crash', 'lost reply'])(
   'after a %s at any request, a tree is stored whole and once',
+  { tags: ['release'] },
   async (fault) => {
     const tree = job('p', [job('a'), job('b')]);
     for (let at = 1, isHit = true; isHit; at += 1) {
@@ -103,6 +104,7 @@ test.for(['crash', 'lost reply'])(
 
 test.for(['crash', 'lost reply'])(
   'after a %s at any request of remove(), a tree runs whole or not at all',
+  { tags: ['release'] },
   async (fault) => {
     for (let at = 1, isHit = true; isHit; at += 1) {
       const [start, runs] = [await openServer(), [] as string[]];

@@ -37,7 +37,7 @@ const ALL = {
 const expected: Record<string, Promise<unknown[]>> = {};
 
 for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitmq', 'sqs'] satisfies Site[]) {
-  const tags = site === 'redis' || site === 'postgres' ? [] : ['release'];
+  const tags = site === 'redis' ? [] : ['release'];
   describe.runIf(isTested('redis') && isTested(site))(`as on BullMQ (${site})`, { tags }, () => {
     const { run } = useSite(site);
     const scenarios = Object.entries(site === 'rabbitmq' || site === 'sqs' ? jobScenarios : ALL);

@@ -78,7 +78,7 @@ describe('a crash between any two calls', () => {
     expect(crashes).toBeGreaterThan(40);
   });
 
-  it('of a worker leaves a flow that finishes, with every result', async () => {
+  it('of a worker leaves a flow that finishes, with every result', { tags: ['release'] }, async () => {
     await forEachCrashPoint(async (crash) => {
       const { survivor, doomed, runAll, recover, callbacks } = await open(crash);
       survivor.handler = doomed.handler = withResults;
@@ -91,7 +91,7 @@ describe('a crash between any two calls', () => {
     });
   });
 
-  it('of a worker leaves a failure that is listed and can be retried', async () => {
+  it('of a worker leaves a failure that is listed and can be retried', { tags: ['release'] }, async () => {
     await forEachCrashPoint(async (crash) => {
       const { survivor, doomed, runAll, recover, callbacks } = await open(crash);
       survivor.handler = doomed.handler = (_, { label }) =>

@@ -88,6 +88,7 @@ describe('a call for a job that has just ended', () => {
 
   it.for(['failed', 'cancelled'])(
     'runs the undos of a %s job that it has accepted, whenever a slow worker goes on',
+    { tags: ['release'] },
     async (state) => {
       expect.hasAssertions();
       for await (const { requests } of eachStall(state)) {

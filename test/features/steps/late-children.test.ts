@@ -34,29 +34,33 @@ describe('the child that a frozen worker pushes late', () => {
     expect(await site.main.queue.counts(site.name)).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
   });
 
-  it("does not run after days in a backlog, if it arrives during its parent's end", async () => {
-    await forEachCrashPoint(
-      async (crash) => {
-        const { site, job, pushLate } = await frozenAtPush({
-          history: { maxAgeSeconds: 5 },
-          queue: 'backlog',
-        });
-        await job.cancel();
-        site.clock.ms += 100_000;
-        const { intercept, thaw } = freezing(crash);
-        const ending = site.drain(site.process({ intercept }));
-        await crash.run(() => ending);
-        await pushLate().then(thaw);
-        await ending;
-        await site.passEach(DAY, 3);
-        await site.work('backlog');
-        expect([await job.status(), site.ran]).toEqual([null, []]);
-      },
-      { atReads: true },
-    );
-  });
+  it(
+    "does not run after days in a backlog, if it arrives during its parent's end",
+    { tags: ['release'] },
+    async () => {
+      await forEachCrashPoint(
+        async (crash) => {
+          const { site, job, pushLate } = await frozenAtPush({
+            history: { maxAgeSeconds: 5 },
+            queue: 'backlog',
+          });
+          await job.cancel();
+          site.clock.ms += 100_000;
+          const { intercept, thaw } = freezing(crash);
+          const ending = site.drain(site.process({ intercept }));
+          await crash.run(() => ending);
+          await pushLate().then(thaw);
+          await ending;
+          await site.passEach(DAY, 3);
+          await site.work('backlog');
+          expect([await job.status(), site.ran]).toEqual([null, []]);
+        },
+        { atReads: true },
+      );
+    },
+  );
 
-  it("runs once if it arrives at any point of its parent's retry", async () => {
+  it("runs once if it arrives at any point of its parent's retry", { tags: ['release'] }, async () => {
     await forEachCrashPoint(async (crash) => {
       const { site, job, pushLate } = await frozenAtPush();
       site.down.add('parent');

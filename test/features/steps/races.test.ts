@@ -80,9 +80,7 @@ describe.for<End>(['succeeded', 'failed', 'cancelled'])(
   'a job that ends as %s',
   { timeout: 240_000 },
   (end) => {
-    const unless = (fast: End) => (end === fast ? {} : { tags: ['release'] });
-
-    it('repeats only the step in flight after a crash at any call', unless('cancelled'), async () => {
+    it('repeats only the step in flight after a crash at any call', { tags: ['release'] }, async () => {
       const crashes = await forEachCrashPoint(async ({ intercept, run }) => {
         const { site, job, play, check } = await story(end);
         await run(() => play(site.process({ intercept })));
