@@ -41,6 +41,7 @@ export default defineConfig({
       AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: 'true',
     },
     tags: [
+      { name: 'fast', description: 'Needs no server, so the servers tier skips it when it runs its file.' },
       {
         name: 'release',
         description: 'Slow, or dependent on the speed of the machine. Only `npm run test:release` runs it.',

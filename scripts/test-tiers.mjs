@@ -69,7 +69,16 @@ function serverTests(run, options = {}) {
   const isSet = run.vitestArguments.some((argument) => /^--max-?workers/i.test(argument));
   const vitestArguments = [...(isSet ? [] : ['--maxWorkers=4']), ...run.vitestArguments];
   const builds = ['sample', 'fixtures', 'faults'];
-  return vitest({ ...run, vitestArguments }, { files, tags: '!release', builds, ...options });
+  return vitest({ ...run, vitestArguments }, { files, tags: '!release && !fast', builds, ...options });
+}
+
+/** A test of the servers tier that runs without any backend would also run in the fast tier. */
+async function checkTiers() {
+  const { tests, failed } = await serverTests({ backends: [], vitestArguments: [] });
+  const repeated = tests.filter(({ status }) => status === 'passed');
+  for (const { fullName } of repeated)
+    console.error(`"${fullName}" runs in two tiers. Gate it with isTested(), or tag it "fast".`);
+  return repeated.length + failed === 0 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 };
 }
 
 /** Installs the libraries of test/backends/orms unless they are current, and runs its tests. */
@@ -120,7 +129,7 @@ async function versionTests(run) {
     const backends = available.filter((name) => run.backends.includes(name));
     if (backends.length === 0) continue;
     const options = {
-      tags: '!release || versions',
+      tags: '(!release || versions) && !fast',
       env: { KINETIS_TEST_SERVER: spec },
       launch: runNodeContained,
     };
@@ -187,6 +196,7 @@ export const TIERS = {
       'slow tests, other server and client versions, random seeds, the simulation, Node 24, mutants and the fault matrix',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
+      tiers: general(checkTiers),
       tagged: taggedTests,
       alone: aloneTests,
       variants: variantTests,

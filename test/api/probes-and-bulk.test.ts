@@ -56,7 +56,7 @@ async function connectionCheckOf(backend: BackendFactory) {
 }
 
 describe('connectionCheck()', () => {
-  it('uses a count() that a program has replaced', async () => {
+  it('uses a count() that a program has replaced', { tags: ['fast'] }, async () => {
     const count = () => Promise.reject(new Error('No.'));
     const check = await connectionCheckOf(async (context) =>
       Object.assign(await memory()(context), { count }),

@@ -19,6 +19,7 @@ const pattern = '0 0 29 2 *';
 
 test.for([{ pattern }, { pattern, utc: true }, { every: HOUR, endDate: '2999-01-01' }])(
   'a job that repeats with %j is removed by the fields that are listed',
+  { tags: ['fast'] },
   (repeat) =>
     run(async ({ queue }) => {
       for (const jobId of ['a', 'b']) await queue.add('poll', {}, { jobId, repeat });
@@ -33,21 +34,25 @@ test.for([{ pattern }, { pattern, utc: true }, { every: HOUR, endDate: '2999-01-
     }),
 );
 
-test('a repeatable job that is stored under an earlier kind of key is not added twice', () =>
-  run(async (p) => {
-    await p.queue.upsertJobScheduler(`poll:a:::${pattern}`, { pattern }, { name: 'poll' });
-    expect(await p.queue.getRepeatableJobs()).toMatchObject([{ id: 'a' }]);
-    await p.queue.add('poll', {}, { jobId: 'b', repeat: { pattern } });
-    const settings = { repeatKeyHashAlgorithm: 'sha256' };
-    const queue = p.closeLater(new Queue(p.queue.name, { ...p.options, settings }));
-    for (const jobId of ['a', 'b']) {
-      await queue.add('poll', {}, { jobId, repeat: { pattern } });
-      await queue.removeRepeatable('poll', { pattern }, jobId);
-    }
-    expect(await queue.getRepeatableJobs()).toEqual([]);
-  }));
+test(
+  'a repeatable job that is stored under an earlier kind of key is not added twice',
+  { tags: ['fast'] },
+  () =>
+    run(async (p) => {
+      await p.queue.upsertJobScheduler(`poll:a:::${pattern}`, { pattern }, { name: 'poll' });
+      expect(await p.queue.getRepeatableJobs()).toMatchObject([{ id: 'a' }]);
+      await p.queue.add('poll', {}, { jobId: 'b', repeat: { pattern } });
+      const settings = { repeatKeyHashAlgorithm: 'sha256' };
+      const queue = p.closeLater(new Queue(p.queue.name, { ...p.options, settings }));
+      for (const jobId of ['a', 'b']) {
+        await queue.add('poll', {}, { jobId, repeat: { pattern } });
+        await queue.removeRepeatable('poll', { pattern }, jobId);
+      }
+      expect(await queue.getRepeatableJobs()).toEqual([]);
+    }),
+);
 
-test('an outage emits ioredis:close and a connection error', async () => {
+test('an outage emits ioredis:close and a connection error', { tags: ['fast'] }, async () => {
   let isDown = false;
   const app = (await openServer())((_name, call) =>
     isDown ? Promise.reject(new ConnectionFailed('down')) : call(),

@@ -1,3 +1,4 @@
+// @module-tag fast
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as delayed } from 'node:timers/promises';

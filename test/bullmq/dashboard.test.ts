@@ -1,3 +1,4 @@
+// @module-tag fast
 import { once } from 'node:events';
 import { BullModule, getQueueToken } from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';

@@ -32,12 +32,16 @@ describe.runIf(isTested('redis'))("an application's test with fake timers", () =
   });
 });
 
-test('fake timers that were discarded do not stop the polls of a later object', async () => {
-  const [interval, connection] = [new SharedInterval(1), {}];
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-  onTestFinished(interval.join(connection, () => undefined));
-  vi.useRealTimers();
-  const poll = vi.fn();
-  onTestFinished(interval.join(connection, poll));
-  await vi.waitFor(() => expect(poll).toHaveBeenCalled(), DEADLINE_MS);
-});
+test(
+  'fake timers that were discarded do not stop the polls of a later object',
+  { tags: ['fast'] },
+  async () => {
+    const [interval, connection] = [new SharedInterval(1), {}];
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(interval.join(connection, () => undefined));
+    vi.useRealTimers();
+    const poll = vi.fn();
+    onTestFinished(interval.join(connection, poll));
+    await vi.waitFor(() => expect(poll).toHaveBeenCalled(), DEADLINE_MS);
+  },
+);

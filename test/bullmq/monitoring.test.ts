@@ -9,7 +9,7 @@ import { newPrefix, onBullMq, type Scenario, useSite } from './support/program.j
 
 const memory = useSite('memory');
 
-test('a worker is listed as soon as it is ready, and not after it has closed', () =>
+test('a worker is listed as soon as it is ready, and not after it has closed', { tags: ['fast'] }, () =>
   memory.run(async (p) => {
     const worker = p.worker(async () => 1);
     await worker.waitUntilReady();
@@ -17,10 +17,12 @@ test('a worker is listed as soon as it is ready, and not after it has closed', (
     await worker.close();
     await p.worker(async () => 1).close();
     expect(await p.queue.getWorkers()).toEqual([]);
-  }));
+  }),
+);
 
-test('client rejects on another backend', () =>
-  memory.run(({ queue }) => expect(queue.client).rejects.toThrow(InvalidQueueArgumentException)));
+test('client rejects on another backend', { tags: ['fast'] }, () =>
+  memory.run(({ queue }) => expect(queue.client).rejects.toThrow(InvalidQueueArgumentException)),
+);
 
 describe.runIf(isTested('redis'))('on Redis', () => {
   const redis = useSite('redis');

@@ -113,12 +113,12 @@ test.runIf(isTested('redis'))(
   },
 );
 
-test('the same application runs on our classes', async () => {
+test('the same application runs on our classes', { tags: ['fast'] }, async () => {
   switchNestForTest();
   await expectMail({ connection: memory(), forceDisconnectOnShutdown: true });
 });
 
-test('the telemetry of BullModule links each processor to its producer', async () => {
+test('the telemetry of BullModule links each processor to its producer', { tags: ['fast'] }, async () => {
   switchNestForTest();
   const { sdk, telemetry, paths } = openTelemetry();
   onTestFinished(() => sdk.close());
@@ -129,45 +129,53 @@ test('the telemetry of BullModule links each processor to its producer', async (
 test.for([
   ['registerFlowProducer', {}],
   ['registerFlowProducerAsync', { useFactory: () => ({}) }],
-] as const)('%s() provides a producer whose trees reach the processors', async ([register, options]) => {
-  @Injectable()
-  class Campaigns {
-    constructor(@InjectFlowProducer('campaigns') readonly flows: FlowProducer) {}
-  }
-  switchNestForTest();
-  const imports = [BullModule[register]({ name: 'campaigns', ...options })];
-  const app = await (await compile({ connection: memory() }, { imports, providers: [Campaigns] })).init();
-  const mail = (to: string) => ({ name: 'welcome', queueName: '{mail}', data: { to } });
-  const { job } = await app.get(Campaigns).flows.add({ ...mail('ada'), children: [mail('bob')] });
-  expect(await job.waitUntilFinished(app.get(MailEvents).queueEvents)).toBe('sent to ada');
-  expect(Object.values(await job.getChildrenValues())).toEqual(['sent to bob']);
-  await app.close();
-});
-
-test('a waiting job goes to the native handler of its name, and the others to the processor', async () => {
-  class Welcome extends defineJob<{ to: string }>('welcome', { queue: '_mail_' }) {}
-  @Injectable()
-  class Greeter {
-    @JobHandler(Welcome)
-    greet({ data }: Welcome): string {
-      return `native ${data.to}`;
+] as const)(
+  '%s() provides a producer whose trees reach the processors',
+  { tags: ['fast'] },
+  async ([register, options]) => {
+    @Injectable()
+    class Campaigns {
+      constructor(@InjectFlowProducer('campaigns') readonly flows: FlowProducer) {}
     }
-  }
-  switchNestForTest();
-  const { connection } = sqlite;
-  const app = await compile(
-    { connection },
-    {
-      imports: [KinetisQueueModule.forRoot({ connections: { default: connection }, worker: {} })],
-      providers: [ours.NativeHandlers, Greeter],
-    },
-  );
-  await app.get(Mailer).queue.addBulk(['digest', 'welcome'].map((name) => ({ name, data: { to: 'ada' } })));
-  await app.init();
-  await app.get(MailEvents).queueEvents.waitUntilReady();
-  await app.get(NativeQueue).push(new Welcome({ to: 'bob' }));
-  await waitFor('three jobs', () => heard.length === 3);
-  expect(heard.toSorted()).toEqual(['native ada', 'native bob', 'sent to ada']);
-  expect(seen).toEqual([['digest', 'sent to ada']]);
-  expect(app.get(QueueWorkers).list()[0].queues).toEqual([]);
-});
+    switchNestForTest();
+    const imports = [BullModule[register]({ name: 'campaigns', ...options })];
+    const app = await (await compile({ connection: memory() }, { imports, providers: [Campaigns] })).init();
+    const mail = (to: string) => ({ name: 'welcome', queueName: '{mail}', data: { to } });
+    const { job } = await app.get(Campaigns).flows.add({ ...mail('ada'), children: [mail('bob')] });
+    expect(await job.waitUntilFinished(app.get(MailEvents).queueEvents)).toBe('sent to ada');
+    expect(Object.values(await job.getChildrenValues())).toEqual(['sent to bob']);
+    await app.close();
+  },
+);
+
+test(
+  'a waiting job goes to the native handler of its name, and the others to the processor',
+  { tags: ['fast'] },
+  async () => {
+    class Welcome extends defineJob<{ to: string }>('welcome', { queue: '_mail_' }) {}
+    @Injectable()
+    class Greeter {
+      @JobHandler(Welcome)
+      greet({ data }: Welcome): string {
+        return `native ${data.to}`;
+      }
+    }
+    switchNestForTest();
+    const { connection } = sqlite;
+    const app = await compile(
+      { connection },
+      {
+        imports: [KinetisQueueModule.forRoot({ connections: { default: connection }, worker: {} })],
+        providers: [ours.NativeHandlers, Greeter],
+      },
+    );
+    await app.get(Mailer).queue.addBulk(['digest', 'welcome'].map((name) => ({ name, data: { to: 'ada' } })));
+    await app.init();
+    await app.get(MailEvents).queueEvents.waitUntilReady();
+    await app.get(NativeQueue).push(new Welcome({ to: 'bob' }));
+    await waitFor('three jobs', () => heard.length === 3);
+    expect(heard.toSorted()).toEqual(['native ada', 'native bob', 'sent to ada']);
+    expect(seen).toEqual([['digest', 'sent to ada']]);
+    expect(app.get(QueueWorkers).list()[0].queues).toEqual([]);
+  },
+);

@@ -16,6 +16,7 @@ const far = (ms: number) => slow(ms, (name) => !name.includes('Symbol'));
 
 test.for([{}, { limiter: { max: 1, duration: 1_200 } }])(
   'each run of a scheduler has its id and count in a slow worker with %j',
+  { tags: ['fast'] },
   async (options) => {
     const [start, runs] = [await openServer(), [] as unknown[]];
     await start().queue().upsertJobScheduler('a', { every: 50, limit: 4 });
@@ -27,7 +28,7 @@ test.for([{}, { limiter: { max: 1, duration: 1_200 } }])(
   },
 );
 
-test('trees keep the order of their calls', async () => {
+test('trees keep the order of their calls', { tags: ['fast'] }, async () => {
   const process = (await openServer())(far(1));
   const flows = process.flows();
   await Promise.all(
@@ -36,25 +37,29 @@ test('trees keep the order of their calls', async () => {
   expect((await process.queue().getWaiting()).map(({ name }) => name)).toEqual(['a', 'b']);
 });
 
-test.for(['job', 'tree'])('a tree that races with a %s for its id is stored or throws', async (rival) => {
-  for (let ms = 0; ms < 100; ms += 5) {
-    const start = await openServer();
-    const [queue, flows] = [start().queue(), start().flows()];
-    const addRival = () =>
-      rival === 'tree'
-        ? flows.add(job('p', [job('b')]))
-        : queue.add('b', {}, { jobId: 'p', removeOnComplete: true, removeOnFail: true });
-    const [{ status }] = await Promise.allSettled([
-      start(far(10))
-        .flows()
-        .add(job('p', [job('a')])),
-      sleep(ms).then(addRival),
-    ]);
-    expect(await queue.getWaiting()).toMatchObject([{ name: status === 'fulfilled' ? 'a' : 'b' }]);
-  }
-});
+test.for(['job', 'tree'])(
+  'a tree that races with a %s for its id is stored or throws',
+  { tags: ['fast'] },
+  async (rival) => {
+    for (let ms = 0; ms < 100; ms += 5) {
+      const start = await openServer();
+      const [queue, flows] = [start().queue(), start().flows()];
+      const addRival = () =>
+        rival === 'tree'
+          ? flows.add(job('p', [job('b')]))
+          : queue.add('b', {}, { jobId: 'p', removeOnComplete: true, removeOnFail: true });
+      const [{ status }] = await Promise.allSettled([
+        start(far(10))
+          .flows()
+          .add(job('p', [job('a')])),
+        sleep(ms).then(addRival),
+      ]);
+      expect(await queue.getWaiting()).toMatchObject([{ name: status === 'fulfilled' ? 'a' : 'b' }]);
+    }
+  },
+);
 
-test('a child with removeOnComplete runs once if a repair pushes it again', async () => {
+test('a child with removeOnComplete runs once if a repair pushes it again', { tags: ['fast'] }, async () => {
   const [process, runs] = [(await openServer())(), [] as string[]];
   const queue = process.queue();
   await process
@@ -137,36 +142,44 @@ test.for(['crash', 'lost reply'])(
   },
 );
 
-test('a parent is released if its retried child fails again while its sibling ends', async () => {
-  for (let ms = 0; ms < 200; ms += 20) {
-    const start = await openServer();
-    const children = [job('x', [], { ignoreDependencyOnFailure: true }), job('a', [], { delay: 600_000 })];
-    const tree = await start(far(10)).flows().add(job('p', children));
-    const worker = start().worker(
-      async ({ name }) => name === 'p' || sleep(ms).then(() => Promise.reject(new Error('No.'))),
+test(
+  'a parent is released if its retried child fails again while its sibling ends',
+  { tags: ['fast'] },
+  async () => {
+    for (let ms = 0; ms < 200; ms += 20) {
+      const start = await openServer();
+      const children = [job('x', [], { ignoreDependencyOnFailure: true }), job('a', [], { delay: 600_000 })];
+      const tree = await start(far(10)).flows().add(job('p', children));
+      const worker = start().worker(
+        async ({ name }) => name === 'p' || sleep(ms).then(() => Promise.reject(new Error('No.'))),
+      );
+      await ended(worker, 1);
+      await start().queue().retryJobs();
+      await Promise.all([ended(worker, 2), tree.children[1].job.remove()]);
+      expect(await tree.job.getState()).toBe('completed');
+      await worker.close();
+    }
+  },
+);
+
+test(
+  'the waiting calls of a closed queue reject, although its connection stays open',
+  { tags: ['fast'] },
+  async () => {
+    const process = (await openServer())((name, call) =>
+      name === 'pauseQueue' ? Promise.reject(new ConnectionFailed('Down.')) : call(),
     );
-    await ended(worker, 1);
-    await start().queue().retryJobs();
-    await Promise.all([ended(worker, 2), tree.children[1].job.remove()]);
-    expect(await tree.job.getState()).toBe('completed');
-    await worker.close();
-  }
-});
+    process.flows();
+    const queue = process.queue();
+    let error;
+    queue.pause().catch((thrown) => (error = thrown));
+    await queue.close();
+    await sleep(1_000);
+    expect(error).toBeInstanceOf(ConnectionFailed);
+  },
+);
 
-test('the waiting calls of a closed queue reject, although its connection stays open', async () => {
-  const process = (await openServer())((name, call) =>
-    name === 'pauseQueue' ? Promise.reject(new ConnectionFailed('Down.')) : call(),
-  );
-  process.flows();
-  const queue = process.queue();
-  let error;
-  queue.pause().catch((thrown) => (error = thrown));
-  await queue.close();
-  await sleep(1_000);
-  expect(error).toBeInstanceOf(ConnectionFailed);
-});
-
-test('a worker applies removeOnFail after a short outage', async () => {
+test('a worker applies removeOnFail after a short outage', { tags: ['fast'] }, async () => {
   let failures = 0;
   const process = (await openServer())((name, call) =>
     name === 'forgetFailed' && (failures += 1) < 3 ? Promise.reject(new ConnectionFailed('Down.')) : call(),
@@ -179,21 +192,25 @@ test('a worker applies removeOnFail after a short outage', async () => {
   expect(await process.queue().getFailedCount()).toBe(0);
 });
 
-test('drain() never leaves the parent of a tree that is added meanwhile without its child', async () => {
-  for (let ms = 0; ms < 100; ms += 10) {
-    const start = await openServer();
-    await start().queue().add('a', {});
-    const adding = sleep(ms).then(() =>
-      start()
-        .flows()
-        .add(job('p', [job('c')])),
-    );
-    await Promise.all([start(far(10)).queue().drain(), adding]);
-    expect(await start().queue().getJobState('p')).not.toBe('waiting');
-  }
-});
+test(
+  'drain() never leaves the parent of a tree that is added meanwhile without its child',
+  { tags: ['fast'] },
+  async () => {
+    for (let ms = 0; ms < 100; ms += 10) {
+      const start = await openServer();
+      await start().queue().add('a', {});
+      const adding = sleep(ms).then(() =>
+        start()
+          .flows()
+          .add(job('p', [job('c')])),
+      );
+      await Promise.all([start(far(10)).queue().drain(), adding]);
+      expect(await start().queue().getJobState('p')).not.toBe('waiting');
+    }
+  },
+);
 
-test('obliterate() stops a parent that is released, but not pushed yet', async () => {
+test('obliterate() stops a parent that is released, but not pushed yet', { tags: ['fast'] }, async () => {
   const [start, runs, mayPush] = [await openServer(), [] as string[], deferred()];
   let isPushing = false;
   await start()
@@ -213,7 +230,7 @@ test('obliterate() stops a parent that is released, but not pushed yet', async (
   expect(runs).toEqual(['c', 'last']);
 });
 
-test('a job that starts while it is replaced is not reported as removed', async () => {
+test('a job that starts while it is replaced is not reported as removed', { tags: ['fast'] }, async () => {
   for (let delay = 20; delay < 300; delay += 20) {
     const [start, seen] = [await openServer(), [] as string[]];
     const events = start()

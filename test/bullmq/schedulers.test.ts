@@ -1,3 +1,4 @@
+// @module-tag fast
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue, Worker } from '../../lib/bullmq.js';
 import { storedSchedulerOf } from '../../lib/bullmq/stored-scheduler.js';

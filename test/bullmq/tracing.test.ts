@@ -1,3 +1,4 @@
+// @module-tag fast
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { ended, useSite } from './support/program.js';

@@ -37,22 +37,27 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('jobs whose unique keys are in use are skipped, and later jobs are still retried', async () => {
-  const { env, backend } = await sqliteStore();
-  await failJob(backend, newJob({ queue: 'mail' }));
-  const keys = Array.from({ length: 120 }, (_, n) => String(n).padStart(64, '0'));
-  for (const uniqueKey of keys) await failJob(backend, newJob({ queue: 'reports', uniqueKey }));
-  await backend.store(keys.map((uniqueKey) => newJob({ queue: 'reports', uniqueKey })));
-  const { code, out } = await commandLine(['failed', 'retry', '--all'], { env });
-  expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(mentions(1, 120)) });
-  expect((await backend.count('mail')).ready).toBe(1);
-});
+test(
+  'jobs whose unique keys are in use are skipped, and later jobs are still retried',
+  { tags: ['fast'] },
+  async () => {
+    const { env, backend } = await sqliteStore();
+    await failJob(backend, newJob({ queue: 'mail' }));
+    const keys = Array.from({ length: 120 }, (_, n) => String(n).padStart(64, '0'));
+    for (const uniqueKey of keys) await failJob(backend, newJob({ queue: 'reports', uniqueKey }));
+    await backend.store(keys.map((uniqueKey) => newJob({ queue: 'reports', uniqueKey })));
+    const { code, out } = await commandLine(['failed', 'retry', '--all'], { env });
+    expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(mentions(1, 120)) });
+    expect((await backend.count('mail')).ready).toBe(1);
+  },
+);
 
 test.each([
   ['retry', '--all', 'retryAllFailed'],
   ['flush', '--force', 'flushFailed'],
 ] as const)(
   'failed %s over all queues shows the progress of a queue that takes long',
+  { tags: ['fast'] },
   async (name, flag, operation) => {
     const store = await sqliteStore();
     await failMany(store, 7);
@@ -78,6 +83,7 @@ test.each([
   ['clear --force --queue=mail,imports', 'clear', { cleared: [{ queue: 'mail', removed: 4 }] }, 'mail'],
 ] as const)(
   '%s ends between two queues at the first signal, and says what it did',
+  { tags: ['fast'] },
   async (line, operation, json, done) => {
     const store = await sqliteStore();
     await failJob(store.backend, newJob({ queue: 'alerts' }));

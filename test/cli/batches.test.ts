@@ -48,7 +48,7 @@ async function start(open: OpenStore) {
   };
 }
 
-test('a name cannot add a line or a column to a table', async () => {
+test('a name cannot add a line or a column to a table', { tags: ['fast'] }, async () => {
   const { app, queue, text } = await start(sqliteStore);
   const name = 'one\ntwo\tthree\u2028four\u202Efive';
   const { id } = await queue.flow({ [name]: new Step('flaky') }, { name });
@@ -59,7 +59,7 @@ test('a name cannot add a line or a column to a table', async () => {
   }
 });
 
-test('columns stay aligned after wide and combining characters', () => {
+test('columns stay aligned after wide and combining characters', { tags: ['fast'] }, () => {
   expect(
     formatTable([
       ['顧客🎉', 'a'],
@@ -123,7 +123,7 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('batch list pages through the running batches, and counts each state', async () => {
+test('batch list pages through the running batches, and counts each state', { tags: ['fast'] }, async () => {
   const { queue, json, text } = await start(sqliteStore);
   const ids: string[] = [];
   for (const name of ['north', 'south', 'west']) ids.push((await queue.batch([new Step(name)], { name })).id);
@@ -137,31 +137,39 @@ test('batch list pages through the running batches, and counts each state', asyn
   expect((await text('batch list')).out).toMatch(/north +batch +running +1 +1 /);
 });
 
-test('the batch commands reject an unknown id, a missing id and an unknown state', async () => {
-  const { text } = await start(sqliteStore);
-  for (const action of ['show', 'cancel', 'retry', 'remove']) {
-    expect((await text(`batch ${action} --id=unknown`)).code).toBe(1);
-    expect((await text(`batch ${action}`)).code).toBe(64);
-  }
-  expect((await text('batch list --state=done')).code).toBe(64);
-});
+test(
+  'the batch commands reject an unknown id, a missing id and an unknown state',
+  { tags: ['fast'] },
+  async () => {
+    const { text } = await start(sqliteStore);
+    for (const action of ['show', 'cancel', 'retry', 'remove']) {
+      expect((await text(`batch ${action} --id=unknown`)).code).toBe(1);
+      expect((await text(`batch ${action}`)).code).toBe(64);
+    }
+    expect((await text('batch list --state=done')).code).toBe(64);
+  },
+);
 
-test('doctor reports an overdue batch as a problem until a worker notices, and as a warning until it is cancelled', async () => {
-  const { app, queue, env } = await start(sqliteStore);
-  await queue.batch([], { open: true });
-  const batch = await queue.batch([], { name: 'import', open: true, deadlineSeconds: 0.05 });
-  await waitFor('the deadline', async () => Date.now() > (await batch.status())!.deadlineAt.getTime() + 20);
-  const diagnose = () => findingsOf(env, '--waited=0.01');
+test(
+  'doctor reports an overdue batch as a problem until a worker notices, and as a warning until it is cancelled',
+  { tags: ['fast'] },
+  async () => {
+    const { app, queue, env } = await start(sqliteStore);
+    await queue.batch([], { open: true });
+    const batch = await queue.batch([], { name: 'import', open: true, deadlineSeconds: 0.05 });
+    await waitFor('the deadline', async () => Date.now() > (await batch.status())!.deadlineAt.getTime() + 20);
+    const diagnose = () => findingsOf(env, '--waited=0.01');
 
-  const unnoticed = await diagnose();
-  expect([unnoticed.code, unnoticed.about('batch import')]).toMatchObject([1, [{ level: 'problem' }]]);
-  await fireSchedules(app);
-  const noticed = await diagnose();
-  expect([noticed.code, noticed.about('batch import')]).toMatchObject([0, [{ level: 'warning' }]]);
-  await batch.cancel();
-  const cancelled = await diagnose();
-  expect([cancelled.about('batch import'), cancelled.about('batches')]).toMatchObject([
-    [],
-    [{ level: 'ok' }],
-  ]);
-});
+    const unnoticed = await diagnose();
+    expect([unnoticed.code, unnoticed.about('batch import')]).toMatchObject([1, [{ level: 'problem' }]]);
+    await fireSchedules(app);
+    const noticed = await diagnose();
+    expect([noticed.code, noticed.about('batch import')]).toMatchObject([0, [{ level: 'warning' }]]);
+    await batch.cancel();
+    const cancelled = await diagnose();
+    expect([cancelled.about('batch import'), cancelled.about('batches')]).toMatchObject([
+      [],
+      [{ level: 'ok' }],
+    ]);
+  },
+);

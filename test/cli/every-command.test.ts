@@ -180,12 +180,16 @@ function database(driver: string, port: number): Store['env'] {
   return { QUEUE_CONNECTION: 'sql', DB_DRIVER: driver, DB_PORT: String(port), DB_DATABASE: 'shop' };
 }
 
-test.each(NOT_REACHED)('commands exit with 69 where the server of %s is unreachable', async (_, env) => {
-  const [port = 0] = await freePorts(1);
-  vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');
-  vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'test');
-  onTestFinished(() => void vi.unstubAllEnvs());
-  for (const line of ['stats --queue=mail', 'doctor --queue=mail']) {
-    expect((await commandLine(line.split(' '), { env: env(port) })).code).toBe(69);
-  }
-});
+test.each(NOT_REACHED)(
+  'commands exit with 69 where the server of %s is unreachable',
+  { tags: ['fast'] },
+  async (_, env) => {
+    const [port = 0] = await freePorts(1);
+    vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');
+    vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'test');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    for (const line of ['stats --queue=mail', 'doctor --queue=mail']) {
+      expect((await commandLine(line.split(' '), { env: env(port) })).code).toBe(69);
+    }
+  },
+);

@@ -149,27 +149,31 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('bytes that do not decode are shown as such, and themselves only with --show-args', async () => {
-  const { env, backend } = await sqliteStore();
-  await failJob(backend, { ...mailJob(1), body: `not JSON, ${SECRET}` });
-  const { out } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
-  expect(out).toContain(ID);
-  expect((await jsonOf(['failed', 'show', `--id=${ID}`], { env })).json).toMatchObject({
-    jobs: [{ class: null }],
-  });
-  expect(out).not.toContain(SECRET);
-  const all = await commandLine(['failed', 'show', `--id=${ID}`, '--show-args'], { env });
-  expect(all.out).toContain(`not JSON, ${SECRET}`);
-});
+test(
+  'bytes that do not decode are shown as such, and themselves only with --show-args',
+  { tags: ['fast'] },
+  async () => {
+    const { env, backend } = await sqliteStore();
+    await failJob(backend, { ...mailJob(1), body: `not JSON, ${SECRET}` });
+    const { out } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
+    expect(out).toContain(ID);
+    expect((await jsonOf(['failed', 'show', `--id=${ID}`], { env })).json).toMatchObject({
+      jobs: [{ class: null }],
+    });
+    expect(out).not.toContain(SECRET);
+    const all = await commandLine(['failed', 'show', `--id=${ID}`, '--show-args'], { env });
+    expect(all.out).toContain(`not JSON, ${SECRET}`);
+  },
+);
 
-test('an error that would steer the terminal is shown without its power', async () => {
+test('an error that would steer the terminal is shown without its power', { tags: ['fast'] }, async () => {
   const { env, backend } = await sqliteStore();
   await failJob(backend, mailJob(1), 'no \x1b]0;title\x07 here');
   const { out } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
   expect(out).toContain('no \\x1b]0;title\\x07 here');
 });
 
-test('an id that is not there is named, and ends failed show with 1', async () => {
+test('an id that is not there is named, and ends failed show with 1', { tags: ['fast'] }, async () => {
   const { env } = await sqliteStore();
   expect(await commandLine(['failed', 'show', '--id=4711'], { env })).toMatchObject({
     code: 1,
@@ -201,7 +205,7 @@ test.each([
   [['failed', 'list', '--cursor=1', '--queue=a,b'], ['--cursor']],
   [['failed', 'list', '--cursor=x'], ['cursor']],
   [['failed', 'list', '--limit=0'], ['--limit']],
-])('%j is a usage error', async (argv, facts) => {
+])('%j is a usage error', { tags: ['fast'] }, async (argv, facts) => {
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
@@ -210,6 +214,7 @@ test.each([
 
 test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'], ['flush', '--force']])(
   'failed %s exits with 1 where the backend keeps none',
+  { tags: ['fast'] },
   async (...argv) => {
     const folder = await limitedFolder(await sqliteStore(), { failedJobs: 'no' });
     const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
@@ -225,7 +230,7 @@ test.each([
   ['retry', `--id=${ID}`],
   ['show', `--id=${ID}`],
   ['forget', `--id=${ID}`],
-])('failed %s asks for --queue where the backend has to scan', async (...argv) => {
+])('failed %s asks for --queue where the backend has to scan', { tags: ['fast'] }, async (...argv) => {
   const store = await sqliteStore();
   await failJob(store.backend, mailJob(1));
   const folder = await limitedFolder(store, { failedJobs: 'scan' });

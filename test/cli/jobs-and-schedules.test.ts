@@ -173,7 +173,7 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('doctor warns of a schedule that no worker fires, unless it is paused', async () => {
+test('doctor warns of a schedule that no worker fires, unless it is paused', { tags: ['fast'] }, async () => {
   const { env, schedules } = await start(sqliteStore);
   await schedules.upsert('digest', { everySeconds: 60, job: new Export('digest') });
   expect((await findingsOf(env)).about('schedules')).toMatchObject([{ level: 'ok' }]);
@@ -185,7 +185,7 @@ test('doctor warns of a schedule that no worker fires, unless it is paused', asy
   expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ cause: 'schedule-paused' }]);
 });
 
-test('doctor warns of a timing that does not mean what it seems to', async () => {
+test('doctor warns of a timing that does not mean what it seems to', { tags: ['fast'] }, async () => {
   const { env, schedules } = await start(sqliteStore);
   await schedules.upsert('digest', { cron: '*/90 * * * *', timeZone: 'BST', job: new Export('digest') });
   expect((await findingsOf(env)).about('schedule digest')).toMatchObject([
@@ -194,7 +194,7 @@ test('doctor warns of a timing that does not mean what it seems to', async () =>
   ]);
 });
 
-test('doctor reports a corrupt schedule, and schedules list still works', async () => {
+test('doctor reports a corrupt schedule, and schedules list still works', { tags: ['fast'] }, async () => {
   const { env, queue, json } = await start(sqliteStore);
   const corrupt = { value: `{"token":"${SECRET}"`, listed: { group: 'all', position: 0 } };
   await queue.connection.state('').update(queue.connection.timers.kind, 'broken', () => corrupt);

@@ -133,7 +133,7 @@ async function sqlitePair(): Promise<{ source: Store; target: Store; env: Record
   return { source, target, env: { ...TWO, ...source.env, ...target.env } };
 }
 
-test('a job that cannot be moved is reported and requeued at the source', async () => {
+test('a job that cannot be moved is reported and requeued at the source', { tags: ['fast'] }, async () => {
   const { source, target, env } = await sqlitePair();
   const key = 'c'.repeat(64);
   const held = newJob({ uniqueKey: key });
@@ -162,20 +162,24 @@ test.each([
   [{ QUEUE_STATE_STORE: 'true', QUEUE_TARGET_STATE_STORE: 'true' }, true],
   [{ QUEUE_STATE_STORE: 'true', QUEUE_TARGET_STATE_STORE: 'default' }, false],
   [{}, false],
-])('a move with %j warns that tracked jobs leave their state store: %s', async (variables, warns) => {
-  const { env } = await sqlitePair();
-  const { code, err } = await commandLine(MOVE, { env: { ...env, ...variables } });
-  expect([code, err.includes('state store')]).toEqual([0, warns]);
-});
+])(
+  'a move with %j warns that tracked jobs leave their state store: %s',
+  { tags: ['fast'] },
+  async (variables, warns) => {
+    const { env } = await sqlitePair();
+    const { code, err } = await commandLine(MOVE, { env: { ...env, ...variables } });
+    expect([code, err.includes('state store')]).toEqual([0, warns]);
+  },
+);
 
-test('a job that a worker holds stays with it', async () => {
+test('a job that a worker holds stays with it', { tags: ['fast'] }, async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob()]);
   await source.backend.reserve(['mail'], 1);
   expect(await jsonOf(MOVE, { env })).toMatchObject({ code: 0, json: { queues: [{ moved: 1, held: 1 }] } });
 });
 
-test('only the queues that are named are moved, and --json counts each', async () => {
+test('only the queues that are named are moved, and --json counts each', { tags: ['fast'] }, async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob({ queue: 'reports' }), newJob({ queue: 'imports' })]);
   const { out } = await commandLine([...MOVE, '--queue=mail', '--queue=imports', '--json'], { env });
@@ -202,14 +206,14 @@ test.each([
     ['move', '--from=default', '--to=ledger'],
     ['ledger', 'default', 'target'],
   ],
-])('%j is a usage error', async (argv, facts) => {
+])('%j is a usage error', { tags: ['fast'] }, async (argv, facts) => {
   const { env } = await sqlitePair();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
   expect(err).toMatch(mentions(...facts));
 });
 
-test('a paused queue is rejected before any other is touched', async () => {
+test('a paused queue is rejected before any other is touched', { tags: ['fast'] }, async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob({ queue: 'reports' })]);
   await commandLine(['pause', '--queue=reports'], { env });
@@ -219,7 +223,7 @@ test('a paused queue is rejected before any other is touched', async () => {
   expect(await source.backend.count('mail')).toMatchObject({ ready: 1 });
 });
 
-test('a destination without tables is found before anything is touched', async () => {
+test('a destination without tables is found before anything is touched', { tags: ['fast'] }, async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob()]);
   const missing = { ...env, DB_TARGET_DATABASE: '/nowhere/queue.sqlite' };
@@ -263,7 +267,7 @@ async function changedFolder(
   });
 }
 
-test('jobs are requeued at the source at once if the destination fails', async () => {
+test('jobs are requeued at the source at once if the destination fails', { tags: ['fast'] }, async () => {
   const { source, target } = await sqlitePair();
   await source.backend.store(Array.from({ length: 150 }, () => newJob()));
   const folder = await changedFolder(source, target, {
@@ -280,7 +284,7 @@ test('jobs are requeued at the source at once if the destination fails', async (
   expect(await source.backend.count('mail')).toMatchObject({ ready: 50, reserved: 0 });
 });
 
-test('one job that the destination rejects does not block the others', async () => {
+test('one job that the destination rejects does not block the others', { tags: ['fast'] }, async () => {
   const { source, target } = await sqlitePair();
   const jobs = [newJob(), newJob({ args: { text: 'too large' } }), newJob()];
   await source.backend.store(jobs);
@@ -298,7 +302,7 @@ test('one job that the destination rejects does not block the others', async () 
   expect([...(await storedOn(source.backend, 'mail')).keys()]).toEqual([jobs[1]?.id]);
 });
 
-test('the copy of a job that a worker fetches during the move is removed', async () => {
+test('the copy of a job that a worker fetches during the move is removed', { tags: ['fast'] }, async () => {
   const { source, target } = await sqlitePair();
   const job = newJob({ delaySeconds: 3_600 });
   await source.backend.store([job]);
@@ -318,7 +322,7 @@ test('the copy of a job that a worker fetches during the move is removed', async
   expect((await storedOn(target.backend, 'mail')).size).toBe(0);
 });
 
-test('a signal stops it after a batch, and a second run continues', async () => {
+test('a signal stops it after a batch, and a second run continues', { tags: ['fast'] }, async () => {
   const { source, target, env } = await sqlitePair();
   await source.backend.store(Array.from({ length: 300 }, () => newJob()));
   const stop = new AbortController();

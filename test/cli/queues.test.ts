@@ -52,18 +52,23 @@ test.each([
   ['clear', '--force'],
   ['failed', 'retry', '--all'],
   ['failed', 'flush', '--force'],
-])('%s warns of a queue that has no jobs, and names a similar one (%#)', async (...argv) => {
-  const { env, backend } = await sqliteStore();
-  await backend.store([newJob()]);
-  const errOf = async (name: string) => (await commandLine([...argv, `--queue=${name}`], { env })).err;
-  expect(await errOf('mial')).toMatch(mentions('warning', 'mial', 'mail'));
-  expect(await errOf('MAIL')).toMatch(mentions('warning', 'MAIL', 'mail'));
-  expect(await errOf('reports')).toMatch(mentions('warning', 'reports'));
-  expect(await errOf('mail')).not.toContain('warning');
-});
+])(
+  '%s warns of a queue that has no jobs, and names a similar one (%#)',
+  { tags: ['fast'] },
+  async (...argv) => {
+    const { env, backend } = await sqliteStore();
+    await backend.store([newJob()]);
+    const errOf = async (name: string) => (await commandLine([...argv, `--queue=${name}`], { env })).err;
+    expect(await errOf('mial')).toMatch(mentions('warning', 'mial', 'mail'));
+    expect(await errOf('MAIL')).toMatch(mentions('warning', 'MAIL', 'mail'));
+    expect(await errOf('reports')).toMatch(mentions('warning', 'reports'));
+    expect(await errOf('mail')).not.toContain('warning');
+  },
+);
 
 test.each([['stats'], ['failed', 'list'], ['doctor']])(
   '%s warns only of a name that is close to another',
+  { tags: ['fast'] },
   async (...argv) => {
     const { env, backend } = await sqliteStore();
     await backend.store([newJob()]);
@@ -72,12 +77,16 @@ test.each([['stats'], ['failed', 'list'], ['doctor']])(
   },
 );
 
-test('an empty queue can be paused ahead of its jobs, and resumed without a warning', async () => {
-  const { env, backend } = await sqliteStore();
-  expect(await commandLine(['pause', '--queue=mail'], { env })).toMatchObject({ code: 0 });
-  expect(await backend.count('mail')).toMatchObject({ paused: true });
-  expect(await commandLine(['resume', '--queue=mail'], { env })).toMatchObject({ code: 0, err: '' });
-});
+test(
+  'an empty queue can be paused ahead of its jobs, and resumed without a warning',
+  { tags: ['fast'] },
+  async () => {
+    const { env, backend } = await sqliteStore();
+    expect(await commandLine(['pause', '--queue=mail'], { env })).toMatchObject({ code: 0 });
+    expect(await backend.count('mail')).toMatchObject({ paused: true });
+    expect(await commandLine(['resume', '--queue=mail'], { env })).toMatchObject({ code: 0, err: '' });
+  },
+);
 
 test.each([
   ['clear', '--force'],
@@ -85,25 +94,33 @@ test.each([
   ['resume'],
   ['clear', '--force', '--queue=mail,a b'],
   ['pause', '--queue=mail,a.b'],
-])('%s without valid queues is a usage error, and touches nothing (%#)', async (...argv) => {
-  const { env, backend } = await sqliteStore();
-  await filled(backend);
-  const { code, out, err } = await commandLine(argv, { env });
-  expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toContain('--queue');
-  expect(await backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, paused: false });
-});
+])(
+  '%s without valid queues is a usage error, and touches nothing (%#)',
+  { tags: ['fast'] },
+  async (...argv) => {
+    const { env, backend } = await sqliteStore();
+    await filled(backend);
+    const { code, out, err } = await commandLine(argv, { env });
+    expect({ code, out }).toEqual({ code: 64, out: '' });
+    expect(err).toContain('--queue');
+    expect(await backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, paused: false });
+  },
+);
 
 test.each([
   [['clear', '--queue=mail', '--force'], { clear: false }],
   [['pause', '--queue=mail'], { pause: false }],
   [['resume', '--queue=mail'], { pause: false }],
-])('%j on a backend that cannot exits with 1, and touches nothing', async (argv, capabilities) => {
-  const store = await sqliteStore();
-  await filled(store.backend);
-  const folder = await limitedFolder(store, capabilities);
-  const { code, out, err } = await commandLine([...argv, '--config=config.mjs'], { folder });
-  expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toMatch(mentions('limited', 'default'));
-  expect(await store.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, paused: false });
-});
+])(
+  '%j on a backend that cannot exits with 1, and touches nothing',
+  { tags: ['fast'] },
+  async (argv, capabilities) => {
+    const store = await sqliteStore();
+    await filled(store.backend);
+    const folder = await limitedFolder(store, capabilities);
+    const { code, out, err } = await commandLine([...argv, '--config=config.mjs'], { folder });
+    expect({ code, out }).toEqual({ code: 1, out: '' });
+    expect(err).toMatch(mentions('limited', 'default'));
+    expect(await store.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, paused: false });
+  },
+);

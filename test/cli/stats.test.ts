@@ -64,19 +64,23 @@ test.each(STORES)('stats --watch shows how fast the counts change, on %s', async
   expect(rounds.at(-1)?.waitingPerSecond).toBeGreaterThan(0);
 });
 
-test('stats --watch draws in one place on a terminal, and block by block elsewhere', async () => {
-  const { env, backend } = await sqliteStore();
-  await filled(backend);
-  const argv = ['stats', '--watch', '--interval=0.01', '--rounds=2', '--queue=mail'];
-  const plain = await commandLine(argv, { env });
-  expect(plain.out.match(/^mail +3 +1 +1 +0 .*/gm)).toEqual([
-    expect.not.stringMatching(/\d\.\d$/),
-    expect.stringMatching(/0\.0 +0\.0$/),
-  ]);
-  expect(plain.out).not.toContain('\x1b');
-  const drawn = await commandLine(argv, { env, isTTY: true });
-  expect(drawn.out.split('\x1b[H\x1b[2J')).toHaveLength(3);
-});
+test(
+  'stats --watch draws in one place on a terminal, and block by block elsewhere',
+  { tags: ['fast'] },
+  async () => {
+    const { env, backend } = await sqliteStore();
+    await filled(backend);
+    const argv = ['stats', '--watch', '--interval=0.01', '--rounds=2', '--queue=mail'];
+    const plain = await commandLine(argv, { env });
+    expect(plain.out.match(/^mail +3 +1 +1 +0 .*/gm)).toEqual([
+      expect.not.stringMatching(/\d\.\d$/),
+      expect.stringMatching(/0\.0 +0\.0$/),
+    ]);
+    expect(plain.out).not.toContain('\x1b');
+    const drawn = await commandLine(argv, { env, isTTY: true });
+    expect(drawn.out.split('\x1b[H\x1b[2J')).toHaveLength(3);
+  },
+);
 
 test.each([
   [
@@ -92,7 +96,7 @@ test.each([
     ['stats', '--queue=mail', '--queue=mail'],
     ['--queue', 'mail'],
   ],
-])('%j is a usage error', async (argv, facts) => {
+])('%j is a usage error', { tags: ['fast'] }, async (argv, facts) => {
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });

@@ -80,7 +80,7 @@ test.each(STORES)('cancelling and clearing end the members of a batch on %s', as
   expect(await batch.status()).toMatchObject({ pending: 0 });
 });
 
-describe("a store on the connection's own server is found", () => {
+describe("a store on the connection's own server is found", { tags: ['fast'] }, () => {
   test('by a parked job', async () => {
     const { app, env, queue, cli } = await start(await sqliteStore());
     const id = await queue.push(new Order());
@@ -128,34 +128,38 @@ describe("a store on the connection's own server is found", () => {
 });
 
 describe('if the store is not found', () => {
-  test('every change to a job with records is rejected, until the store is turned off', async () => {
-    const { queue, cli, fail } = await start(await sqliteStore(), { stateStore: 'state' });
-    const failed = await fail(new Tracked());
-    await queue.pushMany(Array.from({ length: 60 }, () => new Plain()));
-    const { ids } = await queue.batch([new Plain()]);
-    await queue.push(new Tracked(), { uniqueKey: 'key', group: 'acme' });
-    for (const line of [
-      `job cancel --id=${ids[0]}`,
-      'job cancel --key=key',
-      `job reschedule --id=${ids[0]} --delay=60`,
-      'job reschedule --key=key --delay=60',
-      'clear --queue=default --force',
-      'clear --queue=default --force --state=ready',
-      'clear --queue=default --force --group=acme',
-      `failed retry --id=${failed}`,
-      'failed retry --all',
-      'failed retry --error=broken',
-      `failed forget --id=${failed}`,
-      'failed forget --error=broken --force',
-      'failed flush --force',
-    ])
-      expect({ line, ...(await cli(line)) }).toMatchObject({ line, ...REJECTED });
-    expect(await queue.counts('default')).toMatchObject({ ready: 62, failed: 1 });
-    await cli('clear --queue=default --force', { QUEUE_STATE_STORE: 'false' });
-    expect(await queue.size('default')).toBe(0);
-  });
+  test(
+    'every change to a job with records is rejected, until the store is turned off',
+    { tags: ['fast'] },
+    async () => {
+      const { queue, cli, fail } = await start(await sqliteStore(), { stateStore: 'state' });
+      const failed = await fail(new Tracked());
+      await queue.pushMany(Array.from({ length: 60 }, () => new Plain()));
+      const { ids } = await queue.batch([new Plain()]);
+      await queue.push(new Tracked(), { uniqueKey: 'key', group: 'acme' });
+      for (const line of [
+        `job cancel --id=${ids[0]}`,
+        'job cancel --key=key',
+        `job reschedule --id=${ids[0]} --delay=60`,
+        'job reschedule --key=key --delay=60',
+        'clear --queue=default --force',
+        'clear --queue=default --force --state=ready',
+        'clear --queue=default --force --group=acme',
+        `failed retry --id=${failed}`,
+        'failed retry --all',
+        'failed retry --error=broken',
+        `failed forget --id=${failed}`,
+        'failed forget --error=broken --force',
+        'failed flush --force',
+      ])
+        expect({ line, ...(await cli(line)) }).toMatchObject({ line, ...REJECTED });
+      expect(await queue.counts('default')).toMatchObject({ ready: 62, failed: 1 });
+      await cli('clear --queue=default --force', { QUEUE_STATE_STORE: 'false' });
+      expect(await queue.size('default')).toBe(0);
+    },
+  );
 
-  test('changes that select no such job still work', async () => {
+  test('changes that select no such job still work', { tags: ['fast'] }, async () => {
     const { queue, cli, fail } = await start(await sqliteStore(), { stateStore: 'state' });
     await fail(new Tracked());
     const failed = await fail(new Plain());
@@ -171,7 +175,7 @@ describe('if the store is not found', () => {
       expect({ line, ...(await cli(line)) }).toMatchObject({ line, code: 0 });
   });
 
-  test('a missing job comes with the variable to set', async () => {
+  test('a missing job comes with the variable to set', { tags: ['fast'] }, async () => {
     const { app, queue, cli } = await start(await sqliteStore(), { stateStore: 'state' });
     const id = await queue.push(new Order());
     await drain(app);
@@ -179,7 +183,7 @@ describe('if the store is not found', () => {
       expect(await cli(line)).toMatchObject(REJECTED);
   });
 
-  test('the dashboard rejects the change too', async () => {
+  test('the dashboard rejects the change too', { tags: ['fast'] }, async () => {
     const { env, queue } = await start(await sqliteStore(), { stateStore: 'state' });
     const id = await queue.push(new Tracked());
     const stop = new AbortController();
@@ -200,7 +204,7 @@ describe('if the store is not found', () => {
     expect(await queue.size('default')).toBe(1);
   });
 
-  test('the records of a connection with another name are left alone', async () => {
+  test('the records of a connection with another name are left alone', { tags: ['fast'] }, async () => {
     const { queue, cli } = await start(await sqliteStore(), { name: 'billing' });
     const { ids } = await queue.batch([new Tracked()]);
     expect(await cli(`job cancel --id=${ids[0]}`)).toMatchObject(REJECTED);
@@ -217,7 +221,7 @@ describe('if the store is not found', () => {
     },
   );
 
-  test('a database without the state table still works', async () => {
+  test('a database without the state table still works', { tags: ['fast'] }, async () => {
     const file = await temporaryFile();
     new Database(file).exec(readFileSync('migrations/sqlite/0001_kinetis_queue.sql', 'utf8')).close();
     const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: file };

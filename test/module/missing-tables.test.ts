@@ -45,6 +45,10 @@ describe.each([
   });
 });
 
-test('a database that cannot be opened is not reported as one without tables', async () => {
-  expect(await warningsOf({ contextName: 'not-registered' })).toEqual([]);
-});
+test(
+  'a database that cannot be opened is not reported as one without tables',
+  { tags: ['fast'] },
+  async () => {
+    expect(await warningsOf({ contextName: 'not-registered' })).toEqual([]);
+  },
+);

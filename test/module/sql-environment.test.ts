@@ -41,7 +41,7 @@ function application() {
   return AppModule;
 }
 
-test('the environment alone gives a SQLite queue, opened at its first use', async () => {
+test('the environment alone gives a SQLite queue, opened at its first use', { tags: ['fast'] }, async () => {
   const app = await NestFactory.createApplicationContext(application(), {
     logger: false,
     abortOnError: false,
@@ -57,13 +57,13 @@ test('the environment alone gives a SQLite queue, opened at its first use', asyn
   expect((await run.app).get(Journal, { strict: false }).lines).toEqual(['stored']);
 });
 
-test('a worker on a file without tables exits with 64 and names the fix', async () => {
+test('a worker on a file without tables exits with 64 and names the fix', { tags: ['fast'] }, async () => {
   const run = start(application());
   expect(await run.ended).toBe(64);
   expect(JSON.stringify(run.log.event('worker.stopped'))).toMatch(/migrat/i);
 });
 
-test('boot says which variables it read, and shows no value of them', async () => {
+test('boot says which variables it read, and shows no value of them', { tags: ['fast'] }, async () => {
   const lines: string[] = [];
   const logger = Object.fromEntries(
     ['log', 'warn', 'error', 'debug', 'verbose', 'fatal'].map((level) => [
@@ -82,7 +82,7 @@ test('boot says which variables it read, and shows no value of them', async () =
   expect(lines.join('\n')).not.toContain(folder);
 });
 
-describe('a database that the environment describes', () => {
+describe('a database that the environment describes', { tags: ['fast'] }, () => {
   const read = (variables: Record<string, string>) =>
     connectionOf({ QUEUE_CONNECTION: 'sql', ...variables }).options;
 
@@ -187,7 +187,7 @@ describe('a database that the environment describes', () => {
   });
 });
 
-describe('variables as people write them', () => {
+describe('variables as people write them', { tags: ['fast'] }, () => {
   const read = (variables: Record<string, string>, hasMikroOrm = false) =>
     connectionOf({ QUEUE_CONNECTION: 'sql', ...variables }, 'default', { hasMikroOrm });
   const DATABASE_URL = 'postgres://u:p@h/a';
@@ -389,7 +389,7 @@ describe.each(testedDrivers())('$name at $server from the environment', (driver)
   });
 });
 
-describe('DB_SSL=false', () => {
+describe('DB_SSL=false', { tags: ['fast'] }, () => {
   const tlsOf = (variables: Record<string, string>) => {
     const { options } = connectionOf({ QUEUE_CONNECTION: 'sql', DB_SSL: 'false', ...variables });
     const { source } = sqlSettings(options as SqlOptions);

@@ -60,22 +60,30 @@ describeOnEachSite('a worker of several queues', (servers, backend) => {
   );
 });
 
-test('prefetched jobs that never wait for I/O leave turns to the event loop', async () => {
-  const fixture = new WorkerFixture();
-  await fixture.queue.pushMany(Array.from({ length: 600 }, (_, n) => new LabelledJob(String(n))));
-  const worker = fixture.worker({ prefetch: 200 });
-  fixture.handler = (_, { label }) => {
-    if (label === '300') setTimeout(() => worker.stop(), 0);
-    if (Number(label) >= 300) blockEventLoop(11);
-  };
-  await worker.run();
-  expect(fixture.begun.length).toBeLessThan(305);
-});
+test(
+  'prefetched jobs that never wait for I/O leave turns to the event loop',
+  { tags: ['fast'] },
+  async () => {
+    const fixture = new WorkerFixture();
+    await fixture.queue.pushMany(Array.from({ length: 600 }, (_, n) => new LabelledJob(String(n))));
+    const worker = fixture.worker({ prefetch: 200 });
+    fixture.handler = (_, { label }) => {
+      if (label === '300') setTimeout(() => worker.stop(), 0);
+      if (Number(label) >= 300) blockEventLoop(11);
+    };
+    await worker.run();
+    expect(fixture.begun.length).toBeLessThan(305);
+  },
+);
 
-test('a worker with many listeners for its stop causes no warning about a leak', async () => {
-  const warn = vi.spyOn(process, 'emitWarning');
-  onTestFinished(() => warn.mockRestore());
-  const worker = new WorkerFixture().worker();
-  await Promise.all(Array.from({ length: 12 }, (_, n) => worker.processNext(0.05, [`queue-${n}`])));
-  expect(warn).not.toHaveBeenCalled();
-});
+test(
+  'a worker with many listeners for its stop causes no warning about a leak',
+  { tags: ['fast'] },
+  async () => {
+    const warn = vi.spyOn(process, 'emitWarning');
+    onTestFinished(() => warn.mockRestore());
+    const worker = new WorkerFixture().worker();
+    await Promise.all(Array.from({ length: 12 }, (_, n) => worker.processNext(0.05, [`queue-${n}`])));
+    expect(warn).not.toHaveBeenCalled();
+  },
+);

@@ -12,35 +12,43 @@ import { harness as ownHarness } from './own-backend/harness.js';
 const sqlite = await openSqliteHarness();
 afterAll(sqlite.close);
 
-test('every case has a title of its own that begins with its concern', () => {
+test('every case has a title of its own that begins with its concern', { tags: ['fast'] }, () => {
   const titles = conformanceCases.map(({ title }) => title);
   expect(new Set(titles).size).toBe(titles.length);
   for (const title of titles) expect(title).toMatch(/^[a-z]+: \S/);
 });
 
-test('what a case needs is plain data', () => {
+test('what a case needs is plain data', { tags: ['fast'] }, () => {
   for (const { needs } of conformanceCases) expect(structuredClone(needs)).toEqual(needs);
 });
 
-test('every case runs on memory, on SQLite or on a limited store, but for what none of them can hold', () => {
-  const harnesses = [memoryHarness, sqlite.harness, rabbitmqHarness(), sqsHarness(), syncHarness];
-  const ran = harnesses.flatMap((harness) => planConformance(harness).applicable);
-  const titles = new Set(ran.map(({ title }) => title));
-  const never = conformanceCases.filter(
-    ({ title, needs }) => !titles.has(title) && needs.holds === undefined,
-  );
-  expect(never).toEqual([]);
-});
+test(
+  'every case runs on memory, on SQLite or on a limited store, but for what none of them can hold',
+  { tags: ['fast'] },
+  () => {
+    const harnesses = [memoryHarness, sqlite.harness, rabbitmqHarness(), sqsHarness(), syncHarness];
+    const ran = harnesses.flatMap((harness) => planConformance(harness).applicable);
+    const titles = new Set(ran.map(({ title }) => title));
+    const never = conformanceCases.filter(
+      ({ title, needs }) => !titles.has(title) && needs.holds === undefined,
+    );
+    expect(never).toEqual([]);
+  },
+);
 
-test('a harness that drops a facility, or claims to hold no malformed item, is noticed', () => {
-  const lacks = ['disconnect', 'silence', 'silenceAck', 'refuse'] as const;
-  const cannotHold = malformedKinds.map(({ kind }) => kind);
-  expect(silentlySkipped(memoryHarness, lacks)).toEqual([]);
-  expect(silentlySkipped({ ...memoryHarness, facilities: ['storeRaw', 'second'] }, lacks)).not.toEqual([]);
-  expect(silentlySkipped({ ...memoryHarness, cannotHold }, lacks)).not.toEqual([]);
-});
+test(
+  'a harness that drops a facility, or claims to hold no malformed item, is noticed',
+  { tags: ['fast'] },
+  () => {
+    const lacks = ['disconnect', 'silence', 'silenceAck', 'refuse'] as const;
+    const cannotHold = malformedKinds.map(({ kind }) => kind);
+    expect(silentlySkipped(memoryHarness, lacks)).toEqual([]);
+    expect(silentlySkipped({ ...memoryHarness, facilities: ['storeRaw', 'second'] }, lacks)).not.toEqual([]);
+    expect(silentlySkipped({ ...memoryHarness, cannotHold }, lacks)).not.toEqual([]);
+  },
+);
 
-test('the plan names the missing facility of each case that a harness cannot run', () => {
+test('the plan names the missing facility of each case that a harness cannot run', { tags: ['fast'] }, () => {
   const bare = { ...memoryHarness, facilities: [] };
   const { inapplicable } = planConformance(bare);
   const reasons = new Set(inapplicable.flatMap(({ unmet }) => unmet));
@@ -49,13 +57,17 @@ test('the plan names the missing facility of each case that a harness cannot run
   }
 });
 
-test.each(['waitMs', 'patienceMs'])('%s limits how long a case waits for a job', async (option) => {
-  await runInSession({ ...memoryHarness, [option]: 20 }, async (session) => {
-    const waitForWork = vi.spyOn(session.backend, 'waitForWork');
-    await expect(session.take()).rejects.toMatchObject({ code: 'ERR_ASSERTION' });
-    for (const [, { timeoutMs }] of waitForWork.mock.calls) expect(timeoutMs).toBeLessThanOrEqual(20);
-  });
-});
+test.each(['waitMs', 'patienceMs'])(
+  '%s limits how long a case waits for a job',
+  { tags: ['fast'] },
+  async (option) => {
+    await runInSession({ ...memoryHarness, [option]: 20 }, async (session) => {
+      const waitForWork = vi.spyOn(session.backend, 'waitForWork');
+      await expect(session.take()).rejects.toMatchObject({ code: 'ERR_ASSERTION' });
+      for (const [, { timeoutMs }] of waitForWork.mock.calls) expect(timeoutMs).toBeLessThanOrEqual(20);
+    });
+  },
+);
 
 /** Runs a file under node:test; answers its report. */
 function runUnderNode(...args: readonly string[]): Promise<string> {

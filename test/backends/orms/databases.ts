@@ -21,11 +21,10 @@ export interface Database {
   drop(): Promise<unknown>;
 }
 
-/** SQLite needs no server, so it is always tested. `mysql` runs on MySQL if this run has it, or else on MariaDB. */
+/** The servers tier tests SQLite too, and runs `mysql` on MariaDB. The release tier tests only MySQL. */
 export function isAvailable(kind: Kind): boolean {
-  return { sqlite: true, postgresql: isTested('postgres'), mysql: isTested('mariadb') || isTested('mysql') }[
-    kind
-  ];
+  if (isTested('mysql')) return kind === 'mysql';
+  return { sqlite: true, postgresql: isTested('postgres'), mysql: isTested('mariadb') }[kind];
 }
 
 export async function createDatabase(kind: Kind): Promise<Database> {

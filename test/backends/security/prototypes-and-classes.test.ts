@@ -206,7 +206,7 @@ const NAMES = [
   'undefined',
 ];
 
-describe('a class name that nobody listed', () => {
+describe('a class name that nobody listed', { tags: ['fast'] }, () => {
   test.each(NAMES.map((name) => [name.slice(0, 40), name] as const))(
     'is unknown to the registry: %j',
     (_short, name) => {

@@ -348,7 +348,7 @@ it.runIf(isTested('mariadb'))(
   },
 );
 
-it("an error of JavaScript is not the server's rejection", () => {
+it("an error of JavaScript is not the server's rejection", { tags: ['fast'] }, () => {
   expect(() => resultOfFailure(new StatementFailed('invalid', new TypeError('bug')), 'reads')).toThrow(
     TypeError,
   );

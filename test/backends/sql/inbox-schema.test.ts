@@ -50,15 +50,20 @@ async function expectNotification({ client, query, insert }, channel: string): P
   await Promise.all([once(client, 'notification'), insert({ name: 'Other', queue: 'other' })]);
 }
 
-it("the migrations for an application's own tool include the inbox only on request", () => {
-  class Migration {
-    addSql(): void {}
-  }
-  expect(kinetisQueueSql('postgresql').map(({ version }) => version)).toEqual([1, 2, 3]);
-  const names = (options) => kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
-  expect(names('shop_')).toHaveLength(3);
-  expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([...names('shop_'), expect.any(String)]);
-});
+it(
+  "the migrations for an application's own tool include the inbox only on request",
+  { tags: ['fast'] },
+  () => {
+    class Migration {
+      addSql(): void {}
+    }
+    expect(kinetisQueueSql('postgresql').map(({ version }) => version)).toEqual([1, 2, 3]);
+    const names = (options) =>
+      kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
+    expect(names('shop_')).toHaveLength(3);
+    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([...names('shop_'), expect.any(String)]);
+  },
+);
 
 describeOnEachDatabase('the migration of the inbox', (driver) => {
   it('is neither pending nor applied without the option', async () => {

@@ -18,7 +18,7 @@ function errorWith(fields: object): Error {
   return Object.assign(new Error('from the server'), fields);
 }
 
-describe('the class of an error', () => {
+describe('the class of an error', { tags: ['fast'] }, () => {
   it.each([
     ['25P04', 'FATAL', 'unknown'],
     ['25P04', 'ВАЖНО', 'unknown'],

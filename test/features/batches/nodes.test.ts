@@ -12,7 +12,7 @@ const FLOW = {
   publish: { job: job('publish'), after: ['audio', 'video'] },
 } as const;
 
-it('follows a flow through a failure and its retry', async () => {
+it('follows a flow through a failure and its retry', { tags: ['fast'] }, async () => {
   const { queue, admin, fixture, runAll } = await open();
   const flow = await queue.flow({ ...FLOW, tidy: { job: job('tidy'), after: ['publish'], runAnyway: true } });
   const nodes = async () => (await admin.batches.nodes(flow.id))?.nodes;
@@ -42,7 +42,7 @@ it('follows a flow through a failure and its retry', async () => {
   expect(await admin.batches.nodes(flow.id)).toBeNull();
 });
 
-it('pages through a batch with added members, and leaves out duplicates', async () => {
+it('pages through a batch with added members, and leaves out duplicates', { tags: ['fast'] }, async () => {
   const { queue, admin } = await open();
   const batch = await queue.batch(
     Array.from({ length: 499 }, () => job()),
@@ -67,7 +67,7 @@ it('pages through a batch with added members, and leaves out duplicates', async 
   expect(await admin.batches.nodes('no such id')).toBeNull();
 });
 
-it('says queued if the backend cannot list running jobs', async () => {
+it('says queued if the backend cannot list running jobs', { tags: ['fast'] }, async () => {
   const { jobs, state } = await memoryServers();
   const broker = wrap(jobs, { capabilities: { ...jobs.capabilities, browse: false } });
   const { queue, admin } = new FeatureFixture({ jobs: broker, state });
@@ -75,7 +75,7 @@ it('says queued if the backend cannot list running jobs', async () => {
   expect((await admin.batches.nodes(id))?.nodes).toMatchObject([{ state: 'queued' }, { state: 'waiting' }]);
 });
 
-it('shows what is known of a flow from a producer that stored no labels', async () => {
+it('shows what is known of a flow from a producer that stored no labels', { tags: ['fast'] }, async () => {
   const { queue, admin } = await open();
   const { id, ids } = await queue.flow(FLOW);
   await queue.connection
@@ -109,7 +109,7 @@ describeOnEachSite(
   (backend) => backend !== 'sqs' && backend !== 'rabbitmq',
 );
 
-it('selects the members behind each count, across chunks', async () => {
+it('selects the members behind each count, across chunks', { tags: ['fast'] }, async () => {
   const { queue, admin, fixture, runAll } = await open();
   const failing = [3, 20_001];
   const batch = await queue.batch(

@@ -24,46 +24,55 @@ const demandOf = ({ queue }: { queue: Queue }, queues?: string[]) =>
   new QueueAdmin(queue).demand({ queues, maxAgeSeconds: 0 });
 const totalOf = async (...given: Parameters<typeof demandOf>) => (await demandOf(...given)).total;
 
-it.each(SOURCES)('a schedule from %s counts while it is due, in any process', async (source) => {
-  const site = await timedSite(START);
-  const own = (await site.create(source, { name, everySeconds: 60 }))();
-  const other = site.process();
-  const totals = async () => [await totalOf(own), await totalOf(other)];
-  expect(await totals()).toEqual([0, 0]);
-  site.advance(60);
-  expect(await totals()).toEqual([1, 1]);
-  expect(await demandOf(other)).toMatchObject({
-    queues: { default: { startable: 1 } },
-    dueSchedules: [name],
-  });
-  expect(await totalOf(other, ['mail'])).toBe(0);
-  await own.fire();
-  expect(await totals()).toEqual([1, 1]);
-  await own.work();
-  await other.schedules.pause(name);
-  site.advance(600);
-  expect(await totals()).toEqual([0, 0]);
-  await other.schedules.runNow(name);
-  expect(await totals()).toEqual([1, 1]);
-});
+it.each(SOURCES)(
+  'a schedule from %s counts while it is due, in any process',
+  { tags: ['fast'] },
+  async (source) => {
+    const site = await timedSite(START);
+    const own = (await site.create(source, { name, everySeconds: 60 }))();
+    const other = site.process();
+    const totals = async () => [await totalOf(own), await totalOf(other)];
+    expect(await totals()).toEqual([0, 0]);
+    site.advance(60);
+    expect(await totals()).toEqual([1, 1]);
+    expect(await demandOf(other)).toMatchObject({
+      queues: { default: { startable: 1 } },
+      dueSchedules: [name],
+    });
+    expect(await totalOf(other, ['mail'])).toBe(0);
+    await own.fire();
+    expect(await totals()).toEqual([1, 1]);
+    await own.work();
+    await other.schedules.pause(name);
+    site.advance(600);
+    expect(await totals()).toEqual([0, 0]);
+    await other.schedules.runNow(name);
+    expect(await totals()).toEqual([1, 1]);
+  },
+);
 
-it('asks for a worker to store a declaration that is new, changed or about to expire', async () => {
-  const site = await timedSite(START);
-  for (const [cron, days] of [
-    ['0 0 1 1 *', 0],
-    ['0 0 2 1 *', 0],
-    ['0 0 2 1 *', 29.5],
-  ] as const) {
-    site.advance(days * 86_400);
-    const fixture = site.process([{ name, cron }]);
-    expect(await totalOf(fixture)).toBe(1);
-    await fixture.fire();
-    expect(await totalOf(fixture)).toBe(0);
-  }
-});
+it(
+  'asks for a worker to store a declaration that is new, changed or about to expire',
+  { tags: ['fast'] },
+  async () => {
+    const site = await timedSite(START);
+    for (const [cron, days] of [
+      ['0 0 1 1 *', 0],
+      ['0 0 2 1 *', 0],
+      ['0 0 2 1 *', 29.5],
+    ] as const) {
+      site.advance(days * 86_400);
+      const fixture = site.process([{ name, cron }]);
+      expect(await totalOf(fixture)).toBe(1);
+      await fixture.fire();
+      expect(await totalOf(fixture)).toBe(0);
+    }
+  },
+);
 
 it.each([{}, { readDue: undefined }])(
   'counts delays, debounces and deadlines once due, in a store with %o',
+  { tags: ['fast'] },
   async (members) => {
     const { servers, advance } = await timedSite(START);
     const state = wrap(servers.state, { stateStore: () => wrap(servers.state.stateStore(), members) });
@@ -85,18 +94,22 @@ it.each([{}, { readDue: undefined }])(
   },
 );
 
-it('asks for a worker for a stopped job only if a retry of its undos has yet to start', async () => {
-  const site = await manualSite();
-  const { id } = await owingJob(site, 'failed');
-  await site.pass(3_600);
-  site.clock.ms += 86_400_000;
-  expect(await totalOf(site.main)).toBe(0);
-  const { records } = site.main.connection.feature(Steps).stopped;
-  await records.update(id, (stopped) => stopped && { ...stopped, isRetrying: true });
-  expect(await totalOf(site.main)).toBe(1);
-});
+it(
+  'asks for a worker for a stopped job only if a retry of its undos has yet to start',
+  { tags: ['fast'] },
+  async () => {
+    const site = await manualSite();
+    const { id } = await owingJob(site, 'failed');
+    await site.pass(3_600);
+    site.clock.ms += 86_400_000;
+    expect(await totalOf(site.main)).toBe(0);
+    const { records } = site.main.connection.feature(Steps).stopped;
+    await records.update(id, (stopped) => stopped && { ...stopped, isRetrying: true });
+    expect(await totalOf(site.main)).toBe(1);
+  },
+);
 
-it('asks for a worker if the due timers of other queues could hide one', async () => {
+it('asks for a worker if the due timers of other queues could hide one', { tags: ['fast'] }, async () => {
   const site = await timedSite(START);
   const fixture = site.process();
   await Promise.all(
@@ -114,7 +127,7 @@ it.each<[QueueLimits, number, number]>([
   [{ perGroup: { concurrency: 1 } }, 2, 2],
   [{ rate: { max: 1, perSeconds: 3_600 } }, 1, 1],
   [{ rate: { max: 5, perSeconds: 1 } }, 5, 2],
-])('leaves out what the limits %j hold back', async (limits, idle, busy) => {
+])('leaves out what the limits %j hold back', { tags: ['fast'] }, async (limits, idle, busy) => {
   const fixture = new FeatureFixture(
     await memoryServers({ limits: { default: limits }, clock: { now: () => 1e12 } }),
   );
@@ -129,7 +142,7 @@ it.each<[QueueLimits, number, number]>([
   expect(await totalOf(fixture)).toBe(busy);
 });
 
-it("does not let a paused group's delayed jobs hide a job that can start", async () => {
+it("does not let a paused group's delayed jobs hide a job that can start", { tags: ['fast'] }, async () => {
   const fixture = new FeatureFixture(await memoryServers());
   for (const delaySeconds of [0, 600, 600]) await fixture.push('a', { group: 'a', delaySeconds });
   await fixture.backend.pauseFor('default', 'a', 600);
@@ -158,7 +171,7 @@ describeOnEachSite(
   (backend) => backend !== 'rabbitmq' && backend !== 'sqs',
 );
 
-it('counts an outbox row for its queue', async () => {
+it('counts an outbox row for its queue', { tags: ['fast'] }, async () => {
   const [{ jobs: broker }, { jobs }] = [await memoryServers(), await memoryServers()];
   const db = wrap(jobs, {
     capabilities: { ...jobs.capabilities, transactionalPush: true },
@@ -172,44 +185,53 @@ it('counts an outbox row for its queue', async () => {
   expect(await totalOf(fixture)).toBe(0);
 });
 
-it('shares a result between callers until it is too old, and keeps no error', async () => {
-  let counted = 0;
-  const fixture = new FeatureFixture(await memoryServers(), {
-    intercept: (method, call) =>
-      method === 'count' && (counted += 1) === 1 ? Promise.reject(new ConnectionFailed('down')) : call(),
-  });
-  const clock = vi.spyOn(performance, 'now').mockReturnValue(0);
-  onTestFinished(() => clock.mockRestore());
-  await fixture.push('a');
-  await expect(fixture.admin.demand()).rejects.toThrow(ConnectionFailed);
-  const [first] = await Promise.all([fixture.admin.demand(), fixture.admin.demand()]);
-  await fixture.push('b');
-  expect(await fixture.admin.demand()).toEqual(JSON.parse(JSON.stringify(first)));
-  expect(counted).toBe(2);
-  clock.mockReturnValue(5_000);
-  expect((await fixture.admin.demand()).total).toBe(2);
-});
+it(
+  'shares a result between callers until it is too old, and keeps no error',
+  { tags: ['fast'] },
+  async () => {
+    let counted = 0;
+    const fixture = new FeatureFixture(await memoryServers(), {
+      intercept: (method, call) =>
+        method === 'count' && (counted += 1) === 1 ? Promise.reject(new ConnectionFailed('down')) : call(),
+    });
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(0);
+    onTestFinished(() => clock.mockRestore());
+    await fixture.push('a');
+    await expect(fixture.admin.demand()).rejects.toThrow(ConnectionFailed);
+    const [first] = await Promise.all([fixture.admin.demand(), fixture.admin.demand()]);
+    await fixture.push('b');
+    expect(await fixture.admin.demand()).toEqual(JSON.parse(JSON.stringify(first)));
+    expect(counted).toBe(2);
+    clock.mockReturnValue(5_000);
+    expect((await fixture.admin.demand()).total).toBe(2);
+  },
+);
 
 it.each([{ queues: [] }, { queues: ['a b'] }, { queue: 'a' }, { maxAgeSeconds: -1 }])(
   'rejects %j',
+  { tags: ['fast'] },
   async (options) => {
     const { admin } = new FeatureFixture(await memoryServers());
     await expect(admin.demand(options)).rejects.toThrow(InvalidQueueArgumentException);
   },
 );
 
-it('takes the queues from the registered jobs if the backend cannot list them', async () => {
-  const { jobs } = await memoryServers();
-  const broker = wrap(jobs, { capabilities: { ...jobs.capabilities, listQueues: false } });
-  await expect(demandOf(new WorkerFixture(broker))).rejects.toThrow(InvalidQueueArgumentException);
-  const app = await Test.createTestingModule({
-    imports: [KinetisQueueModule.forRoot({ connections: { default: () => broker } })],
-    providers: provideJobs(LabelledJob),
-  }).compile();
-  onTestFinished(() => app.close());
-  await app.get(Queue).push(job);
-  expect((await (await app.resolve(QueueAdmin)).demand()).total).toBe(1);
-});
+it(
+  'takes the queues from the registered jobs if the backend cannot list them',
+  { tags: ['fast'] },
+  async () => {
+    const { jobs } = await memoryServers();
+    const broker = wrap(jobs, { capabilities: { ...jobs.capabilities, listQueues: false } });
+    await expect(demandOf(new WorkerFixture(broker))).rejects.toThrow(InvalidQueueArgumentException);
+    const app = await Test.createTestingModule({
+      imports: [KinetisQueueModule.forRoot({ connections: { default: () => broker } })],
+      providers: provideJobs(LabelledJob),
+    }).compile();
+    onTestFinished(() => app.close());
+    await app.get(Queue).push(job);
+    expect((await (await app.resolve(QueueAdmin)).demand()).total).toBe(1);
+  },
+);
 
 describeOnEachSite('demand', (servers, backend) => {
   it('counts jobs with and without a state store', async () => {

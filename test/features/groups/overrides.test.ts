@@ -93,7 +93,7 @@ test.for([
   { perGroup: { ordered: false } },
   { perGroup: { concurrency: 2 } },
   { perGroup: { concurrency: null } },
-])('setLimits() rejects %j for ordered groups', async (override) => {
+])('setLimits() rejects %j for ordered groups', { tags: ['fast'] }, async (override) => {
   const { admin } = new FeatureFixture(
     await memoryServers({ limits: { mail: { perGroup: { concurrency: 1, ordered: true } } } }),
   );
@@ -101,54 +101,71 @@ test.for([
   expect(await admin.limits('mail')).toMatchObject({ override: null, pausedGroups: [] });
 });
 
-test('clearGroup() deletes nothing without a group, or on a backend of version 0.2.0', async () => {
-  const { jobs } = await memoryServers();
-  await fill(jobs, 'mail', 1);
-  for (const group of [undefined, null, ''])
-    await expect(adminOf(jobs).clearGroup('mail', group)).rejects.toMatchObject(INVALID);
-  const admin = adminOf(wrap(jobs, { limitControls: undefined }));
-  await expect(admin.clearGroup('mail', 'a')).rejects.toMatchObject(UNSUPPORTED);
-  await expect(admin.setLimits('mail', { concurrency: 1 })).rejects.toMatchObject(UNSUPPORTED);
-  expect(await admin.limits('mail')).not.toHaveProperty('override');
-  expect(await jobs.count('mail')).toMatchObject({ ready: 1 });
-});
+test(
+  'clearGroup() deletes nothing without a group, or on a backend of version 0.2.0',
+  { tags: ['fast'] },
+  async () => {
+    const { jobs } = await memoryServers();
+    await fill(jobs, 'mail', 1);
+    for (const group of [undefined, null, ''])
+      await expect(adminOf(jobs).clearGroup('mail', group)).rejects.toMatchObject(INVALID);
+    const admin = adminOf(wrap(jobs, { limitControls: undefined }));
+    await expect(admin.clearGroup('mail', 'a')).rejects.toMatchObject(UNSUPPORTED);
+    await expect(admin.setLimits('mail', { concurrency: 1 })).rejects.toMatchObject(UNSUPPORTED);
+    expect(await admin.limits('mail')).not.toHaveProperty('override');
+    expect(await jobs.count('mail')).toMatchObject({ ready: 1 });
+  },
+);
 
-test('clearGroup() cancels the jobs that wait for a key or block a schedule, only in its group', async () => {
-  let aheadMs = 0;
-  const fixture = new FeatureFixture(await memoryServers({ clock: { now: () => Date.now() + aheadMs } }));
-  onTestFinished(() => fixture.stop());
-  const { queue, admin, connection } = fixture;
-  const schedules = new QueueSchedules(queue);
-  const job = new LabelledJob('a');
-  const ids = [];
-  for (const group of 'ab') {
-    await queue.push(job, { group, uniqueKey: group });
-    await connection.backend.reserve(['default'], 1);
-    ids.push(await queue.push(job, { group, uniqueKey: group, onDuplicate: 'replace' }));
-    await schedules.upsert(group, { job, everySeconds: 10, overlap: 'skip', group });
-  }
-  aheadMs = 10_000;
-  await firedBy(connection);
-  for (const group of 'ab') ids.push((await schedules.get(group)).lastJobId);
-  expect(await admin.clearGroup('default', 'a')).toBe(2);
-  const states = await Promise.all(ids.map(async (id) => (await queue.job(id).status()).state));
-  expect(states).toEqual(['cancelled', 'waiting', 'cancelled', 'waiting']);
-});
+test(
+  'clearGroup() cancels the jobs that wait for a key or block a schedule, only in its group',
+  { tags: ['fast'] },
+  async () => {
+    let aheadMs = 0;
+    const fixture = new FeatureFixture(await memoryServers({ clock: { now: () => Date.now() + aheadMs } }));
+    onTestFinished(() => fixture.stop());
+    const { queue, admin, connection } = fixture;
+    const schedules = new QueueSchedules(queue);
+    const job = new LabelledJob('a');
+    const ids = [];
+    for (const group of 'ab') {
+      await queue.push(job, { group, uniqueKey: group });
+      await connection.backend.reserve(['default'], 1);
+      ids.push(await queue.push(job, { group, uniqueKey: group, onDuplicate: 'replace' }));
+      await schedules.upsert(group, { job, everySeconds: 10, overlap: 'skip', group });
+    }
+    aheadMs = 10_000;
+    await firedBy(connection);
+    for (const group of 'ab') ids.push((await schedules.get(group)).lastJobId);
+    expect(await admin.clearGroup('default', 'a')).toBe(2);
+    const states = await Promise.all(ids.map(async (id) => (await queue.job(id).status()).state));
+    expect(states).toEqual(['cancelled', 'waiting', 'cancelled', 'waiting']);
+  },
+);
 
-test('the override of a broker outlasts the stored limits, and cannot be per group', async () => {
-  let now = Date.now();
-  const { jobs, state } = await memoryServers({ clock: { now: () => now } });
-  const { admin } = new FeatureFixture(
-    { jobs: wrap(jobs, { limitStatus: undefined }), state },
-    { limits: { mail: {} } },
-  );
-  await expect(admin.setLimits('mail', { perGroup: { concurrency: 1 } })).rejects.toMatchObject(UNSUPPORTED);
-  await Promise.all([admin.setLimits('mail', { concurrency: 1 }), admin.setLimits('mail', { rate: DAILY })]);
-  now += 365 * 86_400_000;
-  expect((await admin.limits('mail')).override).toEqual({ concurrency: 1, rate: DAILY });
-});
+test(
+  'the override of a broker outlasts the stored limits, and cannot be per group',
+  { tags: ['fast'] },
+  async () => {
+    let now = Date.now();
+    const { jobs, state } = await memoryServers({ clock: { now: () => now } });
+    const { admin } = new FeatureFixture(
+      { jobs: wrap(jobs, { limitStatus: undefined }), state },
+      { limits: { mail: {} } },
+    );
+    await expect(admin.setLimits('mail', { perGroup: { concurrency: 1 } })).rejects.toMatchObject(
+      UNSUPPORTED,
+    );
+    await Promise.all([
+      admin.setLimits('mail', { concurrency: 1 }),
+      admin.setLimits('mail', { rate: DAILY }),
+    ]);
+    now += 365 * 86_400_000;
+    expect((await admin.limits('mail')).override).toEqual({ concurrency: 1, rate: DAILY });
+  },
+);
 
-test('the CLI sets, shows and resets limits', async () => {
+test('the CLI sets, shows and resets limits', { tags: ['fast'] }, async () => {
   const env = { ...(await sqliteStore()).env, QUEUE_LIMITS: '{"mail":{"concurrency":20}}' };
   const run = (line: string) => jsonOf(line.split(' '), { env });
   await run('limits set --queue=mail --concurrency=5 --rate=100/m --burst=3');
@@ -169,7 +186,7 @@ test('the CLI sets, shows and resets limits', async () => {
   });
 });
 
-test('the CLI pauses, clears and resumes one group', async () => {
+test('the CLI pauses, clears and resumes one group', { tags: ['fast'] }, async () => {
   const { env, backend } = await sqliteStore();
   await backend.store([...'aab'].map((group) => ({ ...newJob({ queue: 'mail' }), group })));
   const argv = (line: string) => [...line.split(' '), '--queue=mail'];

@@ -80,7 +80,7 @@ describe.each(STORES)('the CLI on %s', (_, open) => {
   });
 });
 
-test('the advice of doctor names a connection other than the default one', async () => {
+test('the advice of doctor names a connection other than the default one', { tags: ['fast'] }, async () => {
   const store = await sqliteStore('target');
   await filled(store, '-');
   const env = { QUEUE_CONNECTIONS: 'default,target', QUEUE_CONNECTION: 'memory', ...store.env };
@@ -91,60 +91,78 @@ test('the advice of doctor names a connection other than the default one', async
   expect(out).toContain('dist/worker --connection=target --queue=default');
 });
 
-test('move leaves grouped jobs and chains at the source if the destination has no groups', async () => {
-  const [source, target] = [await sqliteStore(), await sqliteStore()];
-  const queue = await filled(source, 'a1', 'a2', '-');
-  await queue.chain([new LabelledJob('first'), { job: new LabelledJob('second'), group: 'a' }]);
-  const folder = await folderWith({
-    'config.mjs': `export default {
+test(
+  'move leaves grouped jobs and chains at the source if the destination has no groups',
+  { tags: ['fast'] },
+  async () => {
+    const [source, target] = [await sqliteStore(), await sqliteStore()];
+    const queue = await filled(source, 'a1', 'a2', '-');
+    await queue.chain([new LabelledJob('first'), { job: new LabelledJob('second'), group: 'a' }]);
+    const folder = await folderWith({
+      'config.mjs': `export default {
       default: ${sqliteFactory(source)},
       target: async (context) => ${OVERRIDE}(await (${sqliteFactory(target)})(context), { limitStatus: undefined }),
     };`,
-  });
-  expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
-    code: 1,
-    json: { queues: [{ moved: 1, stayed: { group: 3 } }] },
-  });
-  expect(await queue.counts()).toMatchObject({ ready: 3, reserved: 0 });
-});
+    });
+    expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
+      code: 1,
+      json: { queues: [{ moved: 1, stayed: { group: 3 } }] },
+    });
+    expect(await queue.counts()).toMatchObject({ ready: 3, reserved: 0 });
+  },
+);
 
-test.each(['mail:5', '{"mail":{"concurrency":"5"}}'])('QUEUE_LIMITS=%s is rejected', async (limits) => {
-  const { code, err } = await commandLine(['stats'], {
-    env: { ...(await sqliteStore()).env, QUEUE_LIMITS: limits },
-  });
-  expect(code).not.toBe(0);
-  expect(err).toMatch(mentions('QUEUE_LIMITS'));
-});
+test.each(['mail:5', '{"mail":{"concurrency":"5"}}'])(
+  'QUEUE_LIMITS=%s is rejected',
+  { tags: ['fast'] },
+  async (limits) => {
+    const { code, err } = await commandLine(['stats'], {
+      env: { ...(await sqliteStore()).env, QUEUE_LIMITS: limits },
+    });
+    expect(code).not.toBe(0);
+    expect(err).toMatch(mentions('QUEUE_LIMITS'));
+  },
+);
 
-test('metrics show the limit that holds a queue back and its largest groups, and only spans name a group', async () => {
-  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
-  const backend = memory({ limits: { mail: { rate: { max: 1, perSeconds: 3_600 } } } });
-  const telemetry = fixture.telemetry({ measureQueues: { default: ['mail', 'unlimited'] } });
-  const app = await startApplication(backend, { telemetry }, provideJobs(Notify));
-  await app
-    .get(Queue)
-    .pushMany([...'abbbccdefg'].map((group) => ({ job: new Notify('1'), group: `tenant-${group}` })));
-  await drain(app);
-  const values = async (metric: string, key: string) =>
-    Object.fromEntries(
-      (await fixture.measured(`kinetis_queue.${metric}`)).map(({ attributes, value }) => [
-        attributes[key],
-        value,
-      ]),
-    );
-  expect(await values('queue.limited', 'kinetis_queue.limit')).toEqual({
-    concurrency: 0,
-    rate: 1,
-    paused: 0,
-  });
-  expect(await values('queue.groups', 'messaging.destination.name')).toEqual({ mail: 6 });
-  expect(await values('group.waiting', 'kinetis_queue.group.rank')).toEqual({ 1: 3, 2: 2, 3: 1, 4: 1, 5: 1 });
-  expect(fixture.spans.flatMap(({ attributes }) => attributes['kinetis_queue.job.group'] ?? [])).toEqual([
-    'tenant-a',
-  ]);
-});
+test(
+  'metrics show the limit that holds a queue back and its largest groups, and only spans name a group',
+  { tags: ['fast'] },
+  async () => {
+    const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
+    const backend = memory({ limits: { mail: { rate: { max: 1, perSeconds: 3_600 } } } });
+    const telemetry = fixture.telemetry({ measureQueues: { default: ['mail', 'unlimited'] } });
+    const app = await startApplication(backend, { telemetry }, provideJobs(Notify));
+    await app
+      .get(Queue)
+      .pushMany([...'abbbccdefg'].map((group) => ({ job: new Notify('1'), group: `tenant-${group}` })));
+    await drain(app);
+    const values = async (metric: string, key: string) =>
+      Object.fromEntries(
+        (await fixture.measured(`kinetis_queue.${metric}`)).map(({ attributes, value }) => [
+          attributes[key],
+          value,
+        ]),
+      );
+    expect(await values('queue.limited', 'kinetis_queue.limit')).toEqual({
+      concurrency: 0,
+      rate: 1,
+      paused: 0,
+    });
+    expect(await values('queue.groups', 'messaging.destination.name')).toEqual({ mail: 6 });
+    expect(await values('group.waiting', 'kinetis_queue.group.rank')).toEqual({
+      1: 3,
+      2: 2,
+      3: 1,
+      4: 1,
+      5: 1,
+    });
+    expect(fixture.spans.flatMap(({ attributes }) => attributes['kinetis_queue.job.group'] ?? [])).toEqual([
+      'tenant-a',
+    ]);
+  },
+);
 
-test("Bull Board shows a job's group", async () => {
+test("Bull Board shows a job's group", { tags: ['fast'] }, async () => {
   const board = await BoardFixture.open({ default: memory() }, provideJobs(Notify), {});
   await board.app.get(Queue).push(new Notify('1'), { group: 'acme' });
   expect((await board.queue('mail', 'waiting')).jobs).toMatchObject([{ opts: { group: { id: 'acme' } } }]);

@@ -217,7 +217,7 @@ describe.runIf(isTested('sqlite'))('waiting rows', () => {
   });
 });
 
-describe('the option', () => {
+describe('the option', { tags: ['fast'] }, () => {
   test.each([
     ['default', { QUEUE_INBOX: 'true' }, true, 0],
     ['db', { QUEUE_INBOX: 'true' }, undefined, 0],

@@ -73,7 +73,7 @@ const JOBS = [Invoice, Shipment, Charge, Note];
 const NOON = new Date('2027-03-01T12:00:00.500Z');
 const LAST = { name: 'Note', args: '"last"' };
 
-describe('a row is stored exactly as the push of its job', () => {
+describe('a row is stored exactly as the push of its job', { tags: ['fast'] }, () => {
   it.for([
     ['defaults, a group and a key', { orderId: 1 }, new Invoice(1)],
     ['a byte order mark', '\uFEFF{"orderId": 1, "currency": "CHF"}\r\n', new Invoice(1, 'CHF')],
@@ -125,7 +125,7 @@ async function failureOf(row, worker = {}) {
   return failure;
 }
 
-describe('a bad row fails with the name of its field and no value', () => {
+describe('a bad row fails with the name of its field and no value', { tags: ['fast'] }, () => {
   it.for([
     ['invalid JSON', 'args', { args: `{${SECRET}` }],
     ['empty text', 'args', { args: '' }],
@@ -166,7 +166,7 @@ describe('a bad row fails with the name of its field and no value', () => {
   });
 });
 
-it('runs the steps of a job, whose key then drops a later row', async () => {
+it('runs the steps of a job, whose key then drops a later row', { tags: ['fast'] }, async () => {
   const inbox = await openInbox('sqlite', { stateStore: true });
   const Trial = defineJob('Trial', { steps: true });
   const app = await inbox.connect();
@@ -181,7 +181,7 @@ it('runs the steps of a job, whose key then drops a later row', async () => {
   expect(await app.queue.job(id).result()).toBe('pro');
 });
 
-it('counts the time in the inbox towards the expiry of a job', async () => {
+it('counts the time in the inbox towards the expiry of a job', { tags: ['fast'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert({ name: 'LoginCode' }, { name: 'LoginCode', run_at: new Date().toISOString() });
   await inbox.query('update kinetis_queue_inbox set inserted_at = inserted_at - 3600000');
@@ -196,25 +196,29 @@ it.for([
   { run_at: 'soon' },
   { run_at: 60 },
   { retry_at: -1 },
-])('SQLite rejects a value that a worker would misread: %j', async (columns) => {
+])('SQLite rejects a value that a worker would misread: %j', { tags: ['fast'] }, async (columns) => {
   const inbox = await openInbox();
   await expect(inbox.insert({ ...LAST, ...columns })).rejects.toMatchObject({
     code: 'SQLITE_CONSTRAINT_CHECK',
   });
 });
 
-it.for([true, false])('a worker reads the table only with the option: %s', async (isOn) => {
-  const inbox = await openInbox('sqlite', { inbox: isOn });
-  const prepare = vi.spyOn(Sqlite.prototype, 'prepare');
-  onTestFinished(() => prepare.mockRestore());
-  const app = await inbox.work([Note]);
-  await app.queue.push(new Note());
-  await inbox.ran(1);
-  await app.close();
-  expect(prepare.mock.calls.some(([statement]) => statement.includes('kinetis_queue_inbox'))).toBe(isOn);
-});
+it.for([true, false])(
+  'a worker reads the table only with the option: %s',
+  { tags: ['fast'] },
+  async (isOn) => {
+    const inbox = await openInbox('sqlite', { inbox: isOn });
+    const prepare = vi.spyOn(Sqlite.prototype, 'prepare');
+    onTestFinished(() => prepare.mockRestore());
+    const app = await inbox.work([Note]);
+    await app.queue.push(new Note());
+    await inbox.ran(1);
+    await app.close();
+    expect(prepare.mock.calls.some(([statement]) => statement.includes('kinetis_queue_inbox'))).toBe(isOn);
+  },
+);
 
-it('keeps its rows through an outage', async () => {
+it('keeps its rows through an outage', { tags: ['fast'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert(LAST);
   await inbox.query('alter table kinetis_queue_inbox rename to elsewhere');
@@ -226,27 +230,31 @@ it('keeps its rows through an outage', async () => {
 });
 
 describe('with several connections', () => {
-  it('the workers of a broker convert rows, which reach it through its outbox', async () => {
-    const inbox = await openInbox();
-    const Local = defineJob('Local', { connection: 'db' });
-    const Remote = defineJob('Remote', { connection: 'other' });
-    const connections = { default: memory({ outbox: 'db' }), db: inbox.backend(), other: memory() };
-    await inbox.insert(
-      { name: 'Local' },
-      { name: 'Remote' },
-      { name: 'Local', queue: 'kinetis-outbox-default' },
-      LAST,
-    );
-    await inbox.work([Note, Local, Remote], {}, connections);
-    await inbox.ran(1);
-    expect(inbox.runs[0].delivery.connection).toBe('default');
-    const db = await inbox.connect();
-    expect(await db.queue.size()).toBe(1);
-    expect(await inbox.failed(db, 2)).toMatchObject([{ class: 'Remote' }, { class: 'Local' }]);
-    expect(await inbox.logged('job.failed')).toMatchObject({ connection: 'db' });
-  });
+  it(
+    'the workers of a broker convert rows, which reach it through its outbox',
+    { tags: ['fast'] },
+    async () => {
+      const inbox = await openInbox();
+      const Local = defineJob('Local', { connection: 'db' });
+      const Remote = defineJob('Remote', { connection: 'other' });
+      const connections = { default: memory({ outbox: 'db' }), db: inbox.backend(), other: memory() };
+      await inbox.insert(
+        { name: 'Local' },
+        { name: 'Remote' },
+        { name: 'Local', queue: 'kinetis-outbox-default' },
+        LAST,
+      );
+      await inbox.work([Note, Local, Remote], {}, connections);
+      await inbox.ran(1);
+      expect(inbox.runs[0].delivery.connection).toBe('default');
+      const db = await inbox.connect();
+      expect(await db.queue.size()).toBe(1);
+      expect(await inbox.failed(db, 2)).toMatchObject([{ class: 'Remote' }, { class: 'Local' }]);
+      expect(await inbox.logged('job.failed')).toMatchObject({ connection: 'db' });
+    },
+  );
 
-  it('a row that its broker rejects fails alone', async () => {
+  it('a row that its broker rejects fails alone', { tags: ['fast'] }, async () => {
     const inbox = await openInbox();
     const checkJobs = (jobs) =>
       jobs.some(({ body }) => body.length > 1_000) ? new Error('Too large.') : null;
@@ -282,6 +290,7 @@ describe('with several connections', () => {
 
   it.for(['db', undefined])(
     'the workers of a broker warn only if they have no outbox: %s',
+    { tags: ['fast'] },
     async (outbox) => {
       const inbox = await openInbox();
       await inbox.work([Note], {}, { default: memory({ outbox }), db: inbox.backend() });
@@ -289,14 +298,14 @@ describe('with several connections', () => {
     },
   );
 
-  it('a connection with an outbox cannot have an inbox', () => {
+  it('a connection with an outbox cannot have an inbox', { tags: ['fast'] }, () => {
     expect(() => sql({ url: 'sqlite:queue.sqlite', inbox: true, outbox: 'db' })).toThrow(
       expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }),
     );
   });
 });
 
-describe('in a Nest application', () => {
+describe('in a Nest application', { tags: ['fast'] }, () => {
   @Injectable()
   class Listeners {
     readonly failures = [];

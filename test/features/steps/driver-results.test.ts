@@ -60,7 +60,7 @@ it.for([
   ['an instance with functions', new Result({ id: 1, parse() {}, _types: { parsers: [String] } }), { id: 1 }],
   ['an empty instance', new Result({}), {}],
   ['the rows of postgres.js', Object.defineProperty(Rows.of({ id: 1 }), 'state', { value: {} }), [{ id: 1 }]],
-])('copies the data fields of %s', async ([, value, expected]) => {
+])('copies the data fields of %s', { tags: ['fast'] }, async ([, value, expected]) => {
   expect(await copyOf(() => value)).toStrictEqual(expected);
 });
 
@@ -85,14 +85,14 @@ it.for([
   ['an Observable in an instance', new Result({ rows: of(1) })],
   ['a circular instance', circular],
   ['a large instance', new Result({ text: 'x'.repeat(300_000) })],
-])('fails for %s', async ([, value]) => {
+])('fails for %s', { tags: ['fast'] }, async ([, value]) => {
   const site = await shop();
   const warn = vi.spyOn(site.main.connection.reporter, 'warn');
   const job = await site.begin((steps) => steps.run('write', () => value).catch(({ cause }) => cause.code));
   expect([await job.result(), warn.mock.calls]).toEqual(['UNSERIALIZABLE_RESULT', []]);
 });
 
-it('hides the fields of a sensitive instance', async () => {
+it('hides the fields of a sensitive instance', { tags: ['fast'] }, async () => {
   const site = await shop();
   const job = await site.begin(async (steps) => {
     const { token } = await steps.run('login', () => new Result({ token: 'tok-123' }), { sensitive: true });
@@ -105,7 +105,7 @@ it('hides the fields of a sensitive instance', async () => {
 const CREATE = 'create temporary table ledger (n int)';
 const INSERT = 'insert into ledger values (7)';
 
-it('stores a result of better-sqlite3 without a warning', async () => {
+it('stores a result of better-sqlite3 without a warning', { tags: ['fast'] }, async () => {
   const db = new Database(':memory:').exec(CREATE);
   onTestFinished(() => void db.close());
   expect(await copyOf(() => db.prepare(INSERT).run(), 0)).toEqual({ changes: 1, lastInsertRowid: 1 });

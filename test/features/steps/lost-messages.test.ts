@@ -28,28 +28,38 @@ async function parkedOrder(memory = {}) {
 it.each([
   ['a signal', (job) => job.signal('paid'), 'ship'],
   ['a cancellation', (job) => job.cancel(), 'undo charge'],
-])('sends a job again whose wake-up after %s was lost, and frees its key', async (_, wake, next) => {
-  const { site, job, loseMessage } = await parkedOrder();
-  await wake(job);
-  await loseMessage();
-  await site.passEach(30, 2);
-  expect(site.ran).toEqual(['charge', next]);
-  expect(await site.main.queue.push(new Order('next'), { ...site.here, uniqueKey: 'order' })).not.toBeNull();
-});
+])(
+  'sends a job again whose wake-up after %s was lost, and frees its key',
+  { tags: ['fast'] },
+  async (_, wake, next) => {
+    const { site, job, loseMessage } = await parkedOrder();
+    await wake(job);
+    await loseMessage();
+    await site.passEach(30, 2);
+    expect(site.ran).toEqual(['charge', next]);
+    expect(
+      await site.main.queue.push(new Order('next'), { ...site.here, uniqueKey: 'order' }),
+    ).not.toBeNull();
+  },
+);
 
-it('looks for a job in a backlog ever less often, and sends it again only once it is missing', async () => {
-  const { site, job, jobs, loseMessage, passWithoutWorker } = await parkedOrder();
-  await job.signal('paid');
-  const lookUps = vi.spyOn(jobs, 'findJob');
-  for (let minute = 0; minute < 60; minute += 1) await passWithoutWorker(60);
-  expect(lookUps.mock.calls.length).toBeLessThan(10);
-  expect(await jobs.count(site.name)).toMatchObject({ ready: 1 });
-  await loseMessage();
-  await site.pass(3_600);
-  expect(site.ran).toEqual(['charge', 'ship']);
-});
+it(
+  'looks for a job in a backlog ever less often, and sends it again only once it is missing',
+  { tags: ['fast'] },
+  async () => {
+    const { site, job, jobs, loseMessage, passWithoutWorker } = await parkedOrder();
+    await job.signal('paid');
+    const lookUps = vi.spyOn(jobs, 'findJob');
+    for (let minute = 0; minute < 60; minute += 1) await passWithoutWorker(60);
+    expect(lookUps.mock.calls.length).toBeLessThan(10);
+    expect(await jobs.count(site.name)).toMatchObject({ ready: 1 });
+    await loseMessage();
+    await site.pass(3_600);
+    expect(site.ran).toEqual(['charge', 'ship']);
+  },
+);
 
-it('does not send a job again on a broker, which cannot look it up', async () => {
+it('does not send a job again on a broker, which cannot look it up', { tags: ['fast'] }, async () => {
   const { site, job, jobs, passWithoutWorker } = await parkedOrder(BROKER);
   await job.signal('paid');
   await passWithoutWorker(3_600);
@@ -69,20 +79,27 @@ async function parkedParent() {
   return { site, job, ids, jobs: site.servers.jobs };
 }
 
-it.for([[0], [1], [0, 1]])('pushes the children again whose first messages were lost (%#)', async (lost) => {
-  const { site, job, ids, jobs } = await parkedParent();
-  for (const index of lost) expect(await jobs.removeJob('children', ids[index])).toBe(true);
-  await site.work('children');
-  await site.drain();
-  await site.pass(61);
-  expect(await jobs.count('children')).toMatchObject({ ready: lost.length });
-  await site.work('children');
-  await site.drain();
-  expect([await site.stateOf(job), site.ran.toSorted()]).toEqual(['succeeded', ['charge', 'plain', 'ship']]);
-  expect((await job.steps()).steps.flatMap(({ childId }) => childId ?? [])).toEqual(ids);
-});
+it.for([[0], [1], [0, 1]])(
+  'pushes the children again whose first messages were lost (%#)',
+  { tags: ['fast'] },
+  async (lost) => {
+    const { site, job, ids, jobs } = await parkedParent();
+    for (const index of lost) expect(await jobs.removeJob('children', ids[index])).toBe(true);
+    await site.work('children');
+    await site.drain();
+    await site.pass(61);
+    expect(await jobs.count('children')).toMatchObject({ ready: lost.length });
+    await site.work('children');
+    await site.drain();
+    expect([await site.stateOf(job), site.ran.toSorted()]).toEqual([
+      'succeeded',
+      ['charge', 'plain', 'ship'],
+    ]);
+    expect((await job.steps()).steps.flatMap(({ childId }) => childId ?? [])).toEqual(ids);
+  },
+);
 
-it('finds a lost child although a later one waits in another queue', async () => {
+it('finds a lost child although a later one waits in another queue', { tags: ['fast'] }, async () => {
   const site = await shop();
   const job = await site.begin((steps) =>
     Promise.all(['first', 'second'].map((queue) => steps.job(queue, new LabelledJob(queue), { queue }))),
@@ -92,13 +109,17 @@ it('finds a lost child although a later one waits in another queue', async () =>
   expect(await site.servers.jobs.count('first')).toMatchObject({ ready: 1 });
 });
 
-it('looks for the children in a backlog ever less often, and does not push them again', async () => {
-  const { site, jobs } = await parkedParent();
-  const lookUps = vi.spyOn(jobs, 'findJob');
-  await site.passEach(60, 60);
-  expect(lookUps.mock.calls.length).toBeLessThan(10);
-  expect(await jobs.count('children')).toMatchObject({ ready: 2 });
-});
+it(
+  'looks for the children in a backlog ever less often, and does not push them again',
+  { tags: ['fast'] },
+  async () => {
+    const { site, jobs } = await parkedParent();
+    const lookUps = vi.spyOn(jobs, 'findJob');
+    await site.passEach(60, 60);
+    expect(lookUps.mock.calls.length).toBeLessThan(10);
+    expect(await jobs.count('children')).toMatchObject({ ready: 2 });
+  },
+);
 
 describeOnEachSite('a wake-up', (servers, backend) => {
   it.runIf(backend !== 'rabbitmq' && backend !== 'sqs').each([{}, { group: 'acme' }])(

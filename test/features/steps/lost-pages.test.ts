@@ -34,7 +34,7 @@ const UNDONE = [...DONE, 'undo charge', 'undo reserve'];
 describe.for([
   ['with commits', {}],
   ['with a custom state store', { intercept: (_, send) => send() }],
-])('%s', ([, options]) => {
+])('%s', { tags: ['fast'] }, ([, options]) => {
   it.for([[2], [1, 2], [0, 1, 2]])('repeats no step if the pages from %i on are lost', async (lost) => {
     const site = await shop(() => options);
     const job = await site.begin(order(site, lost));
@@ -43,7 +43,7 @@ describe.for([
   });
 });
 
-it('restores a page that one shard has lost while another kept the next', async () => {
+it('restores a page that one shard has lost while another kept the next', { tags: ['fast'] }, async () => {
   const site = await shop(() => ({ intercept: (_, send) => send() }));
   const job = await site.begin(order(site, [0]));
   await job.cancel().then(() => site.drain());
@@ -52,6 +52,7 @@ it('restores a page that one shard has lost while another kept the next', async 
 
 it.for([0, 1, 3])(
   'undoes or lists every step if one shard loses page %i after the job has parked',
+  { tags: ['fast'] },
   async (page) => {
     const site = await shop();
     const job = await site.begin(order(site, []));
@@ -70,29 +71,39 @@ it.for([
   [0, ['load']],
   [1, []],
   [3, ['invoice']],
-])('repeats only the step of page %i if that is lost after the job has parked', async ([page, repeated]) => {
-  const site = await shop();
-  const job = await site.begin(order(site, []));
-  site.ran.length = 0;
-  await lose(site, job.id, [page]);
-  await job.signal('shipped').then(() => site.drain());
-  expect([site.ran, await site.stateOf(job)]).toEqual([repeated, 'succeeded']);
-});
+])(
+  'repeats only the step of page %i if that is lost after the job has parked',
+  { tags: ['fast'] },
+  async ([page, repeated]) => {
+    const site = await shop();
+    const job = await site.begin(order(site, []));
+    site.ran.length = 0;
+    await lose(site, job.id, [page]);
+    await job.signal('shipped').then(() => site.drain());
+    expect([site.ran, await site.stateOf(job)]).toEqual([repeated, 'succeeded']);
+  },
+);
 
-it.for([0, 1, 3])('restores the pages although the reply for page %i is lost', async (page) => {
-  let isLost = false;
-  const site = await shop(() => ({
-    async intercept(name, send, [writes]) {
-      const reply = await send();
-      if (isLost || name !== 'state.write' || !site.ran.includes('invoice')) return reply;
-      isLost = writes.some((write) => write.put && write.name.endsWith(`:${page}`));
-      return isLost ? writes.map(() => ({ status: 'unknown', error: new ConnectionFailed('Down.') })) : reply;
-    },
-  }));
-  const job = await site.begin(order(site, [0, 1, 2]));
-  await job.cancel().then(() => site.drain());
-  expect([isLost, site.ran]).toEqual([true, UNDONE]);
-});
+it.for([0, 1, 3])(
+  'restores the pages although the reply for page %i is lost',
+  { tags: ['fast'] },
+  async (page) => {
+    let isLost = false;
+    const site = await shop(() => ({
+      async intercept(name, send, [writes]) {
+        const reply = await send();
+        if (isLost || name !== 'state.write' || !site.ran.includes('invoice')) return reply;
+        isLost = writes.some((write) => write.put && write.name.endsWith(`:${page}`));
+        return isLost
+          ? writes.map(() => ({ status: 'unknown', error: new ConnectionFailed('Down.') }))
+          : reply;
+      },
+    }));
+    const job = await site.begin(order(site, [0, 1, 2]));
+    await job.cancel().then(() => site.drain());
+    expect([isLost, site.ran]).toEqual([true, UNDONE]);
+  },
+);
 
 describeOnEachSite('a journal with a lost page', (servers) => {
   it('undoes the steps before and after it', async () => {

@@ -44,6 +44,7 @@ async function work({ main, name, servers: { jobs } }: Site): Promise<void> {
 
 it.for(Object.keys(PAUSES).flatMap((pause) => ['retry', 'deferral', 'undo'].map((kind) => [kind, pause])))(
   "a step's %s obeys a pause of %s",
+  { tags: ['fast'] },
   async ([kind, pause]) => {
     const site = await siteWith({});
     site.code = async (steps, _, delivery) => {
@@ -70,6 +71,7 @@ it.for([
   ['an override', {}, { rate: RATE }],
 ])(
   'each retry takes a start from the rate of %s, and no first attempt does',
+  { tags: ['fast'] },
   async ([, limits, override]) => {
     const site = await siteWith(limits);
     if (override) await site.main.admin.setLimits(site.name, override);
@@ -86,7 +88,7 @@ it.for([
   },
 );
 
-it('parallel steps take turns under a rate', async () => {
+it('parallel steps take turns under a rate', { tags: ['fast'] }, async () => {
   const site = await siteWith({ rate: RATE });
   const defer = (name: string) => () => {
     throw new DeferJobException(site.ran.push(name) > 20 ? 3_600 : 0);
@@ -97,24 +99,28 @@ it('parallel steps take turns under a rate', async () => {
   expect(site.ran.join('')).toBe('ababab');
 });
 
-it('a step gets its turn under a rate although each replay reaches it later than another', async () => {
-  const site = await siteWith({ rate: RATE });
-  const tick = () => new Promise(setImmediate);
-  const poll = () => {
-    site.clock.ms += 1;
-    if (site.ran.length < 2) throw new DeferJobException(0);
-  };
-  site.code = (steps) =>
-    Promise.all([
-      steps.run('poll', () => tick().then(tick).then(poll)),
-      tick().then(() => steps.run('upload', failingOnce(site, 'upload'))),
-    ]);
-  await site.push(PUSH);
-  for (let minute = 0; minute < 6; minute += 1) await work(site).then(() => (site.clock.ms += 60_000));
-  expect(site.ran).toEqual(['upload', 'upload']);
-});
+it(
+  'a step gets its turn under a rate although each replay reaches it later than another',
+  { tags: ['fast'] },
+  async () => {
+    const site = await siteWith({ rate: RATE });
+    const tick = () => new Promise(setImmediate);
+    const poll = () => {
+      site.clock.ms += 1;
+      if (site.ran.length < 2) throw new DeferJobException(0);
+    };
+    site.code = (steps) =>
+      Promise.all([
+        steps.run('poll', () => tick().then(tick).then(poll)),
+        tick().then(() => steps.run('upload', failingOnce(site, 'upload'))),
+      ]);
+    await site.push(PUSH);
+    for (let minute = 0; minute < 6; minute += 1) await work(site).then(() => (site.clock.ms += 60_000));
+    expect(site.ran).toEqual(['upload', 'upload']);
+  },
+);
 
-it('without a rate, the retries of parallel steps share a delivery', async () => {
+it('without a rate, the retries of parallel steps share a delivery', { tags: ['fast'] }, async () => {
   const site = await siteWith({ concurrency: 1 });
   await site.begin(
     (steps) => Promise.all([...'abc'].map((name) => steps.run(name, failingOnce(site, name)))).then(() => 1),
@@ -124,106 +130,126 @@ it('without a rate, the retries of parallel steps share a delivery', async () =>
   expect(site.main.opened).toBe(1);
 });
 
-it.for(Object.keys(PAUSES))('next to a long step, a retry waits for the pause of %s', async (pause) => {
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] });
-  onTestFinished(() => vi.useRealTimers());
-  const advanceUntil = async (holds: () => boolean) => {
-    while (!holds()) await vi.advanceTimersByTimeAsync(100);
-  };
-  const site = await siteWith({});
-  const checks = vi.spyOn(site.servers.jobs, 'isThrottled');
-  const long = deferred();
-  site.code = async (steps, _, delivery) => {
-    const call = failingOnce(site, 'call', () => PAUSES[pause](site, delivery));
-    await Promise.all([steps.run('long', () => long.promise), steps.run('call', call)]);
-  };
-  await site.push(PUSH);
-  const delivery = site.main.worker({ queues: [site.name] }).processNext(1);
-  await advanceUntil(() => checks.mock.calls.length > 1 || site.ran.length > 1);
-  expect(site.ran).toEqual(['call']);
-  await site.main.admin.resume(site.name);
-  await site.main.admin.resumeGroup(site.name, 'acme');
-  site.clock.ms += 60_000;
-  await advanceUntil(() => site.ran.length > 1);
-  long.resolve();
-  await delivery;
-  expect(site.main.opened).toBe(1);
-});
-
-it('retries a step that is not awaited, although the handler returns while the limits are read', async () => {
-  const site = await siteWith({});
-  const returned = deferred();
-  site.servers.jobs.isThrottled = () =>
-    returned.promise.then(() => new Promise(setImmediate)).then(() => false);
-  await site.begin(async (steps) => {
-    void steps.run('mail', failingOnce(site, 'mail'));
-    await steps.run('other', () => new Promise((resolve) => setImmediate(resolve)));
-    returned.resolve();
-  }, PUSH);
-  expect(site.ran).toEqual(['mail', 'mail']);
-});
-
-it('without a limit, a step that is retried wins a race against a slower one', async () => {
-  const site = await siteWith({});
-  const slow = async () => {
-    for (let tick = 0; tick < 50; tick += 1) await new Promise(setImmediate);
-    return 'slow';
-  };
-  const job = await site.begin(
-    (steps) =>
-      Promise.race([
-        steps.run('flaky', failingOnce(site, 'flaky')).then(() => 'flaky'),
-        steps.run('slow', slow),
-      ]),
-    PUSH,
-  );
-  expect(await job.status()).toMatchObject({ result: 'flaky' });
-});
-
-it('without a limit, a step polls in one delivery for a branch that is busy outside its steps', async () => {
-  const site = await siteWith({});
-  const outside = deferred();
-  const poll = () => {
-    if (site.ran.push('poll') === 3) setImmediate(outside.resolve);
-    if (!site.ran.includes('write')) throw new DeferJobException(0);
-  };
-  const job = await site.begin(async (steps) => {
-    await Promise.all([
-      steps.run('poll', poll),
-      outside.promise.then(() => steps.run('write', site.note('write'))),
-    ]);
-  });
-  expect([(await job.status()).state, site.main.opened]).toEqual(['succeeded', 1]);
-});
-
-it('under a rate, a job whose step polls gives more time to a branch that is busy outside its steps', async () => {
-  const site = await siteWith({ rate: RATE });
-  const { parking } = site.main.connection.feature(Steps);
-  const linger = vi.spyOn(parking, 'linger');
-  const outside = deferred();
-  const poll = () => {
-    if (!site.ran.includes('write')) throw new DeferJobException(0);
-  };
-  site.code = async (steps) => {
-    const busy = outside.promise.then(() => new Promise((resolve) => setTimeout(resolve, 50)));
-    await Promise.all([steps.run('poll', poll), busy.then(() => steps.run('write', site.note('write')))]);
-  };
-  const job = await site.push();
-  await work(site);
-  outside.resolve();
-  await (
-    await waitFor('the late branch', () => linger.mock.results[0])
-  ).value;
-  expect((await parking.records.read(job.id)).value).toMatchObject({
-    state: 'queued',
-    lingerMs: linger.mock.calls[0][1],
-  });
-  await waitFor('the success', async () => {
+it.for(Object.keys(PAUSES))(
+  'next to a long step, a retry waits for the pause of %s',
+  { tags: ['fast'] },
+  async (pause) => {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] });
+    onTestFinished(() => vi.useRealTimers());
+    const advanceUntil = async (holds: () => boolean) => {
+      while (!holds()) await vi.advanceTimersByTimeAsync(100);
+    };
+    const site = await siteWith({});
+    const checks = vi.spyOn(site.servers.jobs, 'isThrottled');
+    const long = deferred();
+    site.code = async (steps, _, delivery) => {
+      const call = failingOnce(site, 'call', () => PAUSES[pause](site, delivery));
+      await Promise.all([steps.run('long', () => long.promise), steps.run('call', call)]);
+    };
+    await site.push(PUSH);
+    const delivery = site.main.worker({ queues: [site.name] }).processNext(1);
+    await advanceUntil(() => checks.mock.calls.length > 1 || site.ran.length > 1);
+    expect(site.ran).toEqual(['call']);
+    await site.main.admin.resume(site.name);
+    await site.main.admin.resumeGroup(site.name, 'acme');
     site.clock.ms += 60_000;
+    await advanceUntil(() => site.ran.length > 1);
+    long.resolve();
+    await delivery;
+    expect(site.main.opened).toBe(1);
+  },
+);
+
+it(
+  'retries a step that is not awaited, although the handler returns while the limits are read',
+  { tags: ['fast'] },
+  async () => {
+    const site = await siteWith({});
+    const returned = deferred();
+    site.servers.jobs.isThrottled = () =>
+      returned.promise.then(() => new Promise(setImmediate)).then(() => false);
+    await site.begin(async (steps) => {
+      void steps.run('mail', failingOnce(site, 'mail'));
+      await steps.run('other', () => new Promise((resolve) => setImmediate(resolve)));
+      returned.resolve();
+    }, PUSH);
+    expect(site.ran).toEqual(['mail', 'mail']);
+  },
+);
+
+it(
+  'without a limit, a step that is retried wins a race against a slower one',
+  { tags: ['fast'] },
+  async () => {
+    const site = await siteWith({});
+    const slow = async () => {
+      for (let tick = 0; tick < 50; tick += 1) await new Promise(setImmediate);
+      return 'slow';
+    };
+    const job = await site.begin(
+      (steps) =>
+        Promise.race([
+          steps.run('flaky', failingOnce(site, 'flaky')).then(() => 'flaky'),
+          steps.run('slow', slow),
+        ]),
+      PUSH,
+    );
+    expect(await job.status()).toMatchObject({ result: 'flaky' });
+  },
+);
+
+it(
+  'without a limit, a step polls in one delivery for a branch that is busy outside its steps',
+  { tags: ['fast'] },
+  async () => {
+    const site = await siteWith({});
+    const outside = deferred();
+    const poll = () => {
+      if (site.ran.push('poll') === 3) setImmediate(outside.resolve);
+      if (!site.ran.includes('write')) throw new DeferJobException(0);
+    };
+    const job = await site.begin(async (steps) => {
+      await Promise.all([
+        steps.run('poll', poll),
+        outside.promise.then(() => steps.run('write', site.note('write'))),
+      ]);
+    });
+    expect([(await job.status()).state, site.main.opened]).toEqual(['succeeded', 1]);
+  },
+);
+
+it(
+  'under a rate, a job whose step polls gives more time to a branch that is busy outside its steps',
+  { tags: ['fast'] },
+  async () => {
+    const site = await siteWith({ rate: RATE });
+    const { parking } = site.main.connection.feature(Steps);
+    const linger = vi.spyOn(parking, 'linger');
+    const outside = deferred();
+    const poll = () => {
+      if (!site.ran.includes('write')) throw new DeferJobException(0);
+    };
+    site.code = async (steps) => {
+      const busy = outside.promise.then(() => new Promise((resolve) => setTimeout(resolve, 50)));
+      await Promise.all([steps.run('poll', poll), busy.then(() => steps.run('write', site.note('write')))]);
+    };
+    const job = await site.push();
     await work(site);
-    return (await job.status()).state === 'succeeded';
-  });
-});
+    outside.resolve();
+    await (
+      await waitFor('the late branch', () => linger.mock.results[0])
+    ).value;
+    expect((await parking.records.read(job.id)).value).toMatchObject({
+      state: 'queued',
+      lingerMs: linger.mock.calls[0][1],
+    });
+    await waitFor('the success', async () => {
+      site.clock.ms += 60_000;
+      await work(site);
+      return (await job.status()).state === 'succeeded';
+    });
+  },
+);
 
 /** Runs one delivery of a job whose step fails once, and returns the number of its calls. */
 async function callsInOneDelivery(site: Site, push: object, before, process = site.main): Promise<number> {
@@ -239,6 +265,7 @@ async function callsInOneDelivery(site: Site, push: object, before, process = si
 
 it.for(['nothing', ...Object.keys(PAUSES)])(
   'a custom backend reports a pause of %s to a retry',
+  { tags: ['fast'] },
   async (pause) => {
     for (const missing of [{}, { limitControls: undefined }]) {
       const limits = { partner: {} };

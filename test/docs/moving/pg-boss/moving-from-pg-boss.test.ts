@@ -57,7 +57,7 @@ async function recorded() {
   return { app, queues, queue: app.get(Queue) };
 }
 
-test('jobs are moved with their remaining delay and attempts', async () => {
+test('jobs are moved with their remaining delay and attempts', { tags: ['fast'] }, async () => {
   const { app, queues, queue } = await recorded();
   const inAnHour = new Date(Date.now() + 3_600_000);
   const boss = new FakeBoss([
@@ -80,7 +80,7 @@ test('jobs are moved with their remaining delay and attempts', async () => {
   expect(app.get(Orders).imported).toHaveLength(151);
 });
 
-test('a job is completed in pg-boss only after it was pushed', async () => {
+test('a job is completed in pg-boss only after it was pushed', { tags: ['fast'] }, async () => {
   const { queue } = await recorded();
   const boss = new FakeBoss([oldJob(1)]);
   vi.spyOn(queue, 'push').mockRejectedValueOnce(new Error('The server is gone.'));
@@ -88,16 +88,20 @@ test('a job is completed in pg-boss only after it was pushed', async () => {
   expect(boss.completed).toEqual([]);
 });
 
-test('a job that pg-boss redelivers, because it could not be completed, is pushed once', async () => {
-  const { queues, queue } = await recorded();
-  const boss = new FakeBoss([oldJob(1)]);
-  vi.spyOn(boss, 'complete').mockRejectedValueOnce(new Error('The database is gone.'));
-  await expect(drainOrders(boss, queue)).rejects.toThrow('The database is gone.');
-  boss.expire();
-  expect(await drainOrders(boss, queue)).toBe(1);
-  expect(boss.completed).toEqual(['old-1']);
-  queues.pushed(ImportOrders).times(1);
-});
+test(
+  'a job that pg-boss redelivers, because it could not be completed, is pushed once',
+  { tags: ['fast'] },
+  async () => {
+    const { queues, queue } = await recorded();
+    const boss = new FakeBoss([oldJob(1)]);
+    vi.spyOn(boss, 'complete').mockRejectedValueOnce(new Error('The database is gone.'));
+    await expect(drainOrders(boss, queue)).rejects.toThrow('The database is gone.');
+    boss.expire();
+    expect(await drainOrders(boss, queue)).toBe(1);
+    expect(boss.completed).toEqual(['old-1']);
+    queues.pushed(ImportOrders).times(1);
+  },
+);
 
 test.runIf(isTested('postgres'))('a row and its job are committed together, or neither is', async () => {
   const driver = driverNamed('postgresql');
