@@ -1,15 +1,16 @@
 // The one list of what needs attention, which `doctor` and the dashboard's overview both present.
 import { ok, warning } from '../../contract/findings.js';
-import {
-  parseArgument,
-  type QueueCounts,
-  QueueNotAdministrableException,
-  settingOf,
-} from '../../contract/index.js';
+import { parseArgument, type QueueCounts, QueueNotAdministrableException } from '../../contract/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { within } from '../../internal/deadline.js';
 import { type QueueConnection, safeError } from '../../queue/index.js';
-import { DIAGNOSE_OPTIONS, type DiagnoseOptions, knownQueues, monitoredFleet } from '../inspect/index.js';
+import {
+  DIAGNOSE_OPTIONS,
+  type DiagnoseOptions,
+  howToRecordQueues,
+  knownQueues,
+  monitoredFleet,
+} from '../inspect/index.js';
 import { checkBacklogs } from './backlogs.js';
 import { checkFailures } from './failures/index.js';
 import {
@@ -156,8 +157,8 @@ function failedChecks(
   });
 }
 
-function unlisted({ driver, backend }: QueueConnection): HealthFinding {
-  const message = `were not checked, because the ${driver} backend cannot list them`;
-  const fix = `set ${settingOf(backend, 'monitoring', true)}, or name them, as in --queue=mail,default`;
+function unlisted(connection: QueueConnection): HealthFinding {
+  const message = `were not checked, because the ${connection.driver} backend cannot list them`;
+  const fix = `${howToRecordQueues(connection)}, or name them, as in --queue=mail,default`;
   return { ...warning('queues', message, fix), cause: 'unchecked' };
 }

@@ -47,6 +47,11 @@ export async function knownQueues(connection: QueueConnection): Promise<string[]
   const names = [...new Set([...known, ...(await queuesWithFailures(connection, known))])].sort();
   if (names.length > 0 || isListed) return names;
   throw new QueueNotAdministrableException(
-    `The queues of ${connection.description} cannot be listed. Name the queue, or set ${settingOf(connection.backend, 'monitoring', true)}, which records them.`,
+    `The queues of ${connection.description} cannot be listed. Name the queue, or ${howToRecordQueues(connection)}, which records them.`,
   );
+}
+
+/** Monitored workers record the names of their queues. Returns the step that is still missing. */
+export function howToRecordQueues({ backend, settings }: QueueConnection): string {
+  return settings.monitoring ? 'start a worker' : `set ${settingOf(backend, 'monitoring', true)}`;
 }

@@ -22,17 +22,21 @@ export const OVERRIDE = `((backend, members) => new Proxy(backend, {
 }))`;
 
 /** The code of a backend function on a SQLite store. */
-export function sqliteFactory({ env }: Store, name = 'DB_DATABASE'): string {
+export function sqliteFactory({ env }: Store, name = 'DB_DATABASE', features = {}): string {
   const sql = JSON.stringify(join(process.cwd(), 'lib/sql.ts'));
-  const connection = JSON.stringify({ driver: 'sqlite', file: env[name] });
-  return `async (context) => (await import(${sql})).sql({ connection: ${connection} })(context)`;
+  const options = JSON.stringify({ connection: { driver: 'sqlite', file: env[name] }, ...features });
+  return `async (context) => (await import(${sql})).sql(${options})(context)`;
 }
 
 /** A folder whose config.mjs has a store that cannot do all that SQLite can. */
-export async function limitedFolder(store: Store, capabilities: Partial<Capabilities>): Promise<string> {
+export async function limitedFolder(
+  store: Store,
+  capabilities: Partial<Capabilities>,
+  features = {},
+): Promise<string> {
   return folderWith({
     'config.mjs': `
-      const open = ${sqliteFactory(store)};
+      const open = ${sqliteFactory(store, 'DB_DATABASE', features)};
       export default {
         default: async (context) => {
           const backend = await open(context);
