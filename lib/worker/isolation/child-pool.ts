@@ -120,7 +120,7 @@ export class ChildPool {
     }
     this.#bootFailures = 0;
     this.#log?.worker('log', 'worker.child-started', {
-      pid: child.pid,
+      childPid: child.pid,
       bootMs: Math.round(performance.now() - startedAt),
     });
     if (boot.schedules > 0) this.#warnOfSchedules(boot.schedules);

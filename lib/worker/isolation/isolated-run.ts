@@ -187,7 +187,7 @@ export class IsolatedRun {
   #killNow(): void {
     if (this.#child === null || this.#child.wasEndedByWorker) return;
     const { job, durationMs } = this.#delivery;
-    this.#context.log.job('warn', 'job.child-killed', job, durationMs, { pid: this.#child.pid });
+    this.#context.log.job('warn', 'job.child-killed', job, durationMs, { childPid: this.#child.pid });
     void this.#child.kill();
   }
 }

@@ -109,7 +109,7 @@ test(
     );
     expect(results[0].span).toMatch(/^[\da-f]{16}$/);
     expect(results[0].em).not.toBe(results[1].em);
-    const { pid } = await logged('worker.child-started');
+    const { childPid: pid } = await logged('worker.child-started');
     expect(fixture.lines('middleware')).toMatchObject([{ pid }, { pid }]);
     expect(fixture.lines('disposed')).toMatchObject([{ pid }, { pid }]);
     expect(worker.logged().filter((line) => line.pid === pid && line.message.event)).toEqual([]);
