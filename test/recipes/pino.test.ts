@@ -12,12 +12,6 @@ beforeAll(async () => {
 
 afterAll(() => shop.remove());
 
-const linesOf = (output: string) =>
-  output
-    .trimEnd()
-    .split('\n')
-    .map((line) => JSON.parse(line));
-
 test.each(['a worker process', 'an in-app worker'])(
   "the lines of a handler and its services have the job's id in %s",
   async (mode) => {
@@ -28,7 +22,7 @@ test.each(['a worker process', 'an in-app worker'])(
     await eventually(() => expect(worker.output().match(/"job\.succeeded"/g)).toHaveLength(5));
     await worker.stop();
 
-    const lines = linesOf(worker.output());
+    const lines = worker.entries();
     for (const id of ids) {
       const { job } = lines.find((line) => line.event === 'job.succeeded' && line.id === id);
       const own = lines.filter(({ jobId }) => jobId === id);
@@ -41,6 +35,7 @@ test.each(['a worker process', 'an in-app worker'])(
       expect(own[0].pid !== worker.pid).toBe(job === 'Isolated');
     }
     expect(lines.filter(({ level }) => typeof level !== 'number')).toEqual([]);
+    expect(lines.find(({ event }) => event === 'worker.child-started').pid).toBe(worker.pid);
     expect(lines).toContainEqual(expect.objectContaining({ event: 'worker.stopped' }));
   },
 );

@@ -61,6 +61,7 @@ export class Shop {
     );
     this.write('.env', `DATABASE_URL=${this.database.url}\nDASHBOARD_PASSWORD=change-me\n`);
     this.copy('docs/deploying/Dockerfile', 'Dockerfile');
+    this.copy('docs/deploying/kubernetes/migrate.yaml', 'migrate.yaml');
   }
 
   /** A link would make the package load the repository's copy of Nest. */
@@ -83,7 +84,7 @@ export class Shop {
     const text = readFileSync(`docs/recipes/${recipe}.md`, 'utf8');
     for (const { language, code, marker, line } of codeBlocks(text)) {
       const before = text.split('\n').slice(0, line).join('\n');
-      const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma)|Dockerfile)`/g).at(-1)!;
+      const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma|yaml)|Dockerfile)`/g).at(-1)!;
       if (marker.startsWith('file: ')) this.write(path, code);
       else if (language === 'diff') this.#patch(path, code);
       else if (language === 'sh' && !code.includes('<id>')) await this.#runBlock(code);
@@ -142,19 +143,27 @@ export class Shop {
   /** Adds the `FixtureModule` of a file in this folder to the application. */
   addFixture(file: string): void {
     this.copy(join(import.meta.dirname, file), 'src/fixture.ts');
-    this.replace(
-      'src/app.module.ts',
-      '@Module({',
-      "import { FixtureModule } from './fixture.js';\n@Module({",
-    );
-    this.replace('src/app.module.ts', 'imports: [', 'imports: [FixtureModule,');
+    this.#importModule('FixtureModule', './fixture.js');
+  }
+
+  /** Adds the module that is the first example of a guide. */
+  addExample(guide: string): void {
+    const [{ code }] = codeBlocks(readFileSync(`docs/guides/${guide}.md`, 'utf8'));
+    const [name] = matches(code, /^export class (\w+Module)\b/gm);
+    this.write(`src/${guide}.ts`, code);
+    this.#importModule(name, `./${guide}.js`);
+  }
+
+  #importModule(name: string, path: string): void {
+    this.replace('src/app.module.ts', '@Module({', `import { ${name} } from '${path}';\n@Module({`);
+    this.replace('src/app.module.ts', 'imports: [', `imports: [${name},`);
   }
 
   run(script: string): Promise<string> {
     return mustRun('sh', ['-ec', script], { cwd: this.folder, env: ENV });
   }
 
-  /** Starts Node for the current test. `stop()` sends SIGTERM and returns the exit code. */
+  /** Starts Node for the current test. `entries()` parses its JSON log. `stop()` sends SIGTERM and returns the exit code. */
   start(args: string[], env: Record<string, string> = {}) {
     const child = spawn('node', args, { cwd: this.folder, env: { ...ENV, ...env } });
     const closed = once(child, 'close');
@@ -168,7 +177,12 @@ export class Shop {
       child.kill('SIGTERM');
       return (await closed)[0];
     }
-    return { pid: child.pid, output: () => output, stop };
+    const entries = () =>
+      output
+        .split('\n')
+        .slice(0, -1)
+        .map((line) => JSON.parse(line));
+    return { pid: child.pid, output: () => output, entries, stop };
   }
 
   async startWeb(env: Record<string, string> = {}) {
