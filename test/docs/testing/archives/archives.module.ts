@@ -10,7 +10,7 @@ export class Archives {
   }
 }
 
-@Job({ queue: 'archives', isolated: { maxMemoryMb: 1024 }, timeoutSeconds: 300 })
+@Job({ queue: 'archives', isolated: { maxMemoryMb: 1024 }, timeoutSeconds: 300, maxAttempts: 3, backoff: 60 })
 export class CompressFile {
   constructor(readonly path: string) {}
 
