@@ -20,16 +20,20 @@ export function legacyBurst(max: number, perSeconds: number): number {
   return 1 + Math.floor(max / perSeconds / 10);
 }
 
+/** How long a handler may start after its reserve without exceeding the rate. */
+export function rateMarginMs(perSeconds: number): number {
+  return Math.min(perSeconds * 1_000 * MARGIN.share, MARGIN.longestMs);
+}
+
 /**
  * The burst and the grace together let a start run ahead by the tolerance. So `max` intervals must cover the window, the
  * margin and the tolerance.
  */
 export function paceOf(max: number, perSeconds: number): Pace {
   const windowMs = perSeconds * 1_000;
-  const msOf = ({ share, longestMs }: typeof MARGIN): number => Math.min(windowMs * share, longestMs);
   // With one start in each window, lost time cannot be made up.
-  const toleranceMs = max === 1 ? 0 : msOf(TOLERANCE);
-  const intervalMs = (windowMs + msOf(MARGIN) + toleranceMs) / max;
+  const toleranceMs = max === 1 ? 0 : Math.min(windowMs * TOLERANCE.share, TOLERANCE.longestMs);
+  const intervalMs = (windowMs + rateMarginMs(perSeconds) + toleranceMs) / max;
   const legacy = legacyBurst(max, perSeconds);
   // `latestFullAt()` lowers a state that exceeds the rate's own burst, which would grant extra starts.
   const legacyMs = ((legacy - 1) * windowMs) / max;

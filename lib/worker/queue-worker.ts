@@ -107,7 +107,7 @@ export class QueueWorker {
     });
     this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#unstarted()), log);
     const unstarted = (): readonly Delivery[] => this.#unstarted();
-    this.#alone = new RunAlone(registry, {
+    this.#alone = new RunAlone(dependencies, {
       options,
       log,
       capabilities: backend.capabilities,

@@ -5,7 +5,7 @@
 // - A job is a *suspect* if it was delivered so often that it may have caused the crashes of a job at risk. With a high
 //   `maxAttempts`, it need not be at risk itself. It never starts next to a job that is.
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
-import type { Capabilities } from '../../contract/index.js';
+import { type Capabilities, type LimitSettings, limitsOf, rateMarginMs } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
@@ -13,6 +13,7 @@ import type { Feature, HeldDelivery, Verdict } from '../../queue/index.js';
 import { requeue } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { WaitingArea } from '../fetch/waiting-area.js';
+import type { WorkerDependencies } from '../options.js';
 import type { WorkerLog } from '../report/log.js';
 import { attemptWithCrashes, usedAllowance } from './crash-limit.js';
 import { crashesUntilRisk, longestDrainMs, type Neighbour, requeueDelaySeconds, turnOf } from './turns.js';
@@ -71,11 +72,13 @@ const processes = new WeakMap<JobRegistry, SharedProcess>();
 export class RunAlone implements Feature {
   readonly #worker: Worker;
   readonly #process: SharedProcess;
+  readonly #limits: Readonly<Record<string, LimitSettings>>;
   readonly #crashesUntilRisk: number;
 
   /** The workers of one application have the same registry, and make room for each other. */
-  constructor(registry: JobRegistry, worker: Worker) {
+  constructor({ registry, connection }: WorkerDependencies, worker: Worker) {
     this.#worker = worker;
+    this.#limits = connection.settings.limits;
     this.#process = processes.get(registry) ?? new SharedProcess();
     processes.set(registry, this.#process);
     // Making room must cost no attempt.
@@ -139,7 +142,7 @@ export class RunAlone implements Feature {
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
     if (this.#process.pausesLeft > 0) {
       this.#process.pausesLeft -= 1;
-      await beforeStart(delivery, sleep(Math.ceil(Math.random() * JITTER.longestMs)));
+      await beforeStart(delivery, sleep(Math.ceil(Math.random() * this.#longestPauseMs(delivery))));
     }
     const isReserving = (): boolean => this.#workers.some((each) => each.#worker.fetching()?.isReserving);
     const deadline = performance.now() + POLLS.waitMs;
@@ -150,6 +153,15 @@ export class RunAlone implements Feature {
     if (this.#process.turn !== null) return this.#makeRoom(delivery, this.#process.turn);
     if (!this.#holdsJobAtRisk(({ state }) => state !== 'settled' && state !== 'abandoned')) return undefined;
     return this.#requeue(delivery, OTHER_RUNS_ALONE);
+  }
+
+  /** A rate has already counted the job. The pause leaves half of its margin for the other work before the start. */
+  #longestPauseMs({ job }: Delivery): number {
+    const { rate, perGroup } = limitsOf(this.#limits, job.queue) ?? {};
+    const allowedMs = [rate, perGroup?.rate].map((each) =>
+      each ? rateMarginMs(each.perSeconds) / 2 : Infinity,
+    );
+    return Math.min(JITTER.longestMs, ...allowedMs);
   }
 
   async #takeTurn(delivery: Delivery): Promise<Verdict | undefined> {

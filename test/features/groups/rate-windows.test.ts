@@ -88,6 +88,33 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
     },
   );
 
+  test.each(['queue', 'group', 'state store'])(
+    'of the %s holds when a new worker takes over the retries of another',
+    async (place) => {
+      const limits = place === 'group' ? { perGroup: { rate: TEN } } : { rate: TEN };
+      const servers = await serversWith(limits, place !== 'state store');
+      const [old, next] = range(2).map(() => new FeatureFixture(servers, { limits: { default: limits } }));
+      const jobs = jobsOf(30, place === 'group' ? 'a' : undefined);
+      await old.queue.pushMany(jobs.map((each) => ({ ...each, maxAttempts: 5, backoff: [0, 10] })));
+      let failures = 0;
+      old.handler = () => {
+        failures += 1;
+        throw new Error('The provider is down.');
+      };
+      old.start({ concurrency: 10 });
+      await sleep(7_000);
+      await old.stop();
+      expect(failures).toBe(60);
+
+      await sleep(10_000);
+      const starts: number[] = [];
+      next.handler = () => starts.push(performance.now());
+      next.start({ concurrency: 10 });
+      await eventually('all starts', () => starts.length === 30).finally(() => next.stop());
+      expect(shortestMs(starts, TEN.max)).toBeGreaterThan(1_000);
+    },
+  );
+
   test.each([true, false])('can be set again as it is reported (groups: %s)', async (groups) => {
     const limits = { rate: TEN };
     const { admin } = new FeatureFixture(await serversWith(limits, groups), {
