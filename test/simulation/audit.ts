@@ -56,7 +56,11 @@ export async function auditStarts(ledger: Ledger, { queue }: QueueClient) {
     const isRecorded = ({ at, process }: Run) =>
       !(job.plan.class === 'gains-steps' && !isTracked(job.plan) && process.version === 'old') &&
       !(job.tags.has('copy') && ledger.had(job, /^remove/, at));
-    const calls = job.runs.filter((run) => !run.step && isRecorded(run)).length;
+    // A job that has gained steps runs its code in a step, which can be retried within one start.
+    const isStart = (run: Run, index: number) =>
+      !run.step &&
+      !(job.plan.class === 'gains-steps' && job.runs[index - 1]?.deliveredAt === run.deliveredAt);
+    const calls = job.runs.filter((run, index) => isStart(run, index) && isRecorded(run)).length;
     if (count < calls)
       ledger.report(broken`wrong-status: ${job} ran ${calls} times, but its history has ${count} starts.`);
   }

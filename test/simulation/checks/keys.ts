@@ -33,7 +33,9 @@ export function* keysHaveOneOwner(ledger: Ledger) {
         !ledger.isAbandoned(earlier, at)
       )
         yield broken`overlap: ${job} starts while ${other} runs.`;
-      if (job.push.endedAt < other.push.at && !isRetried(job))
+      // Exception: a push that cannot read a separate state store can overtake a job that waits there.
+      const mayBeOvertaken = mayMissOwner(ledger, other) && other.storedAt < job.storedAt;
+      if (job.push.endedAt < other.push.at && !isRetried(job) && !mayBeOvertaken)
         yield broken`older-after-newer: ${job} runs after the newer ${other}.`;
     }
     if (run.type === 'undo' || isRetried(job) || ledger.isDisturbed(job)) continue;
