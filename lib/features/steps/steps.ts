@@ -112,7 +112,22 @@ export class Steps implements Feature, StepHooks {
     const adding = elsewhere
       ? this.#runsOf(elsewhere).update(id, (_, seen) => add(seen))
       : this.parking.change(id, add, view);
-    return stageOfRun((await adding).value) !== 'ended';
+    const added = await adding;
+    // The signal is stored, and a record that stays behind expires.
+    await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => undefined);
+    return stageOfRun(added.value) !== 'ended';
+  }
+
+  /** A job that never parks leaves no record when it succeeds, so a signal at that moment creates one that nobody ends. */
+  async #deleteIfLeftOver(
+    id: string,
+    { value, record }: RunView,
+    connection: string | undefined,
+  ): Promise<void> {
+    const hasOnlySignals = stageOfRun(value) === 'uncopied' && !value?.wake && !value?.replacesTombstone;
+    if (record === null || !hasOnlySignals) return;
+    const { value: status } = await this.tracker.records.read(id);
+    if (status?.state === 'succeeded') await this.#runsOf(connection).deleteIf(id, record.version);
   }
 
   /** The status is read last, because it gets the timeline before the journal is deleted. */

@@ -134,3 +134,24 @@ describe('a call for a job that has just ended', () => {
     expect(await outcome(reply)).toMatchObject({ reply: false, owed: ['charge'], failed: 1 });
   });
 });
+
+it('a signal that is stored just after its job has succeeded leaves no record', async () => {
+  const site = await shop();
+  const job = await site.push();
+  const stored = [];
+  const sender = site.process({
+    async intercept(name, send, [writes]) {
+      if (name !== 'state.write') return send();
+      await site.drain();
+      stored.push(...writes);
+      return send();
+    },
+  });
+
+  await sender.queue.job(job.id).signal('go');
+
+  expect(await job.status()).toMatchObject({ state: 'succeeded' });
+  expect((await site.main.connection.state('The test').store.lookUp(stored.slice(0, 1))).records).toEqual([
+    null,
+  ]);
+});
