@@ -140,12 +140,13 @@ export class RunAlone implements Feature {
 
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
+    const allowedMs = this.#waitAllowedByRateMs(delivery);
     if (this.#process.pausesLeft > 0) {
       this.#process.pausesLeft -= 1;
-      await beforeStart(delivery, sleep(Math.ceil(Math.random() * this.#longestPauseMs(delivery))));
+      await beforeStart(delivery, sleep(Math.ceil(Math.random() * Math.min(JITTER.longestMs, allowedMs))));
     }
     const isReserving = (): boolean => this.#workers.some((each) => each.#worker.fetching()?.isReserving);
-    const deadline = performance.now() + POLLS.waitMs;
+    const deadline = performance.now() + Math.min(POLLS.waitMs, allowedMs);
     // The fetch loop takes one iteration to send its next poll.
     await nextEventLoopTurn();
     await nextEventLoopTurn();
@@ -155,13 +156,13 @@ export class RunAlone implements Feature {
     return this.#requeue(delivery, OTHER_RUNS_ALONE);
   }
 
-  /** A rate has already counted the job. The pause leaves half of its margin for the other work before the start. */
-  #longestPauseMs({ job }: Delivery): number {
+  /** A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself. */
+  #waitAllowedByRateMs({ job }: Delivery): number {
     const { rate, perGroup } = limitsOf(this.#limits, job.queue) ?? {};
     const allowedMs = [rate, perGroup?.rate].map((each) =>
-      each ? rateMarginMs(each.perSeconds) / 2 : Infinity,
+      each ? rateMarginMs(each.perSeconds) / 3 : Infinity,
     );
-    return Math.min(JITTER.longestMs, ...allowedMs);
+    return Math.min(...allowedMs);
   }
 
   async #takeTurn(delivery: Delivery): Promise<Verdict | undefined> {

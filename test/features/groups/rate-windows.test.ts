@@ -115,6 +115,29 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
     },
   );
 
+  test('holds for a third attempt while the polls of another queue are slow', async () => {
+    const limits = { rate: { max: 1, perSeconds: 1 } };
+    const intercept: Interceptor = (name, call, [queues]) =>
+      name === 'reserve' && queues.includes('busy') ? sleep(500).then(call) : call();
+    const fixture = new FeatureFixture(await serversWith(limits, true), {
+      limits: { default: limits },
+      intercept,
+    });
+    const starts: number[] = [];
+    fixture.handler = ({ queue, attempts }) => {
+      if (queue === 'busy') return;
+      starts.push(performance.now());
+      if (attempts < 3) throw new Error('The provider is down.');
+      if (starts.length === 3) return fixture.queue.push(new LabelledJob('next'));
+    };
+    await fixture.queue.pushMany(jobsOf(200).map((each) => ({ ...each, queue: 'busy' })));
+    await fixture.queue.push(new LabelledJob('a'), { maxAttempts: 3 });
+    fixture.start();
+    fixture.start({ queues: ['busy'] });
+    await eventually('all starts', () => starts.length === 4).finally(() => fixture.stop());
+    expect(shortestMs(starts, 1)).toBeGreaterThan(1_000);
+  });
+
   test.each([true, false])('can be set again as it is reported (groups: %s)', async (groups) => {
     const limits = { rate: TEN };
     const { admin } = new FeatureFixture(await serversWith(limits, groups), {
