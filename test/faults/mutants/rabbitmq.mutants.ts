@@ -132,7 +132,8 @@ export const rabbitMqMutants: SourceMutants = {
       code(
         'settle',
         'const { channel, message } = receipt;',
-        'const { channel, message } = receipt;\n    const acked = await channel.ack(message);',
+        // A broker can discard an ack that it has not read when the connection is cut.
+        'const { channel, message } = receipt;\n    const acked = await channel.ack(message);\n    await channel.confirmSettlements();',
       ),
       code('settle', 'if (await channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
     ],
