@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { defineJob, Handle, Job, JobHandler, provideJobs } from '../../../lib/index.js';
 import { drain } from '../../../lib/testing.js';
 import { boot } from '../../module/support/boot.js';
-import { createDatabase } from './databases.js';
+import { createDatabase, isAvailable } from './databases.js';
 import { typeOrmOptions } from './libraries.js';
 
 const PACKAGES = {
@@ -32,52 +32,55 @@ const PACKAGES = {
   },
 };
 
-describe.each(Object.entries(PACKAGES))('%s', (_, { InTransaction, importsFor, managerOf }) => {
-  const [First, Second] = ['first', 'second'].map((name) => defineJob(name, { steps: true }));
+describe.runIf(isAvailable('sqlite')).each(Object.entries(PACKAGES))(
+  '%s',
+  (_, { InTransaction, importsFor, managerOf }) => {
+    const [First, Second] = ['first', 'second'].map((name) => defineJob(name, { steps: true }));
 
-  test('gets a warning around a handler with steps, in either order of the decorators', async () => {
-    class Orders {
-      @InTransaction() @JobHandler(First) async above() {}
-      @JobHandler(Second) @InTransaction() async below() {}
-      @JobHandler(defineJob('plain')) @InTransaction() async withoutSteps() {}
-    }
-    @Job({ steps: true })
-    class Own {
-      @Handle() @InTransaction() async handle() {}
-    }
-
-    const { log } = await boot([Orders, ...provideJobs(Own)]);
-
-    const methods = log.warnings().map((line) => /\w+\.\w+/.exec(line)[0]);
-    expect(methods.toSorted()).toEqual(['Orders.above', 'Orders.below', 'Own.handle']);
-  });
-
-  test('commits inside a step before the job sleeps, and rolls back a failed attempt', async () => {
-    const database = await createDatabase('sqlite');
-    await database.query('create table orders (n integer)');
-    const source = await new DataSource(typeOrmOptions(database)).initialize();
-    onTestFinished(() => source.destroy().then(database.drop));
-    class Orders {
-      attempts = 0;
-
-      @JobHandler(First)
-      async run(__, { steps }) {
-        await steps.run('book', () => this.book(), { maxAttempts: 2 });
-        await steps.sleep('wait', { seconds: 3_600 });
+    test('gets a warning around a handler with steps, in either order of the decorators', async () => {
+      class Orders {
+        @InTransaction() @JobHandler(First) async above() {}
+        @JobHandler(Second) @InTransaction() async below() {}
+        @JobHandler(defineJob('plain')) @InTransaction() async withoutSteps() {}
+      }
+      @Job({ steps: true })
+      class Own {
+        @Handle() @InTransaction() async handle() {}
       }
 
-      @InTransaction()
-      async book() {
-        await managerOf(source).query(`insert into orders values (${(this.attempts += 1)})`);
-        if (this.attempts === 1) throw new Error('declined');
+      const { log } = await boot([Orders, ...provideJobs(Own)]);
+
+      const methods = log.warnings().map((line) => /\w+\.\w+/.exec(line)[0]);
+      expect(methods.toSorted()).toEqual(['Orders.above', 'Orders.below', 'Own.handle']);
+    });
+
+    test('commits inside a step before the job sleeps, and rolls back a failed attempt', async () => {
+      const database = await createDatabase('sqlite');
+      await database.query('create table orders (n integer)');
+      const source = await new DataSource(typeOrmOptions(database)).initialize();
+      onTestFinished(() => source.destroy().then(database.drop));
+      class Orders {
+        attempts = 0;
+
+        @JobHandler(First)
+        async run(__, { steps }) {
+          await steps.run('book', () => this.book(), { maxAttempts: 2 });
+          await steps.sleep('wait', { seconds: 3_600 });
+        }
+
+        @InTransaction()
+        async book() {
+          await managerOf(source).query(`insert into orders values (${(this.attempts += 1)})`);
+          if (this.attempts === 1) throw new Error('declined');
+        }
       }
-    }
-    const { app, queue, log } = await boot([Orders], { imports: importsFor(source) });
+      const { app, queue, log } = await boot([Orders], { imports: importsFor(source) });
 
-    await queue.push(new First());
-    await drain(app);
+      await queue.push(new First());
+      await drain(app);
 
-    expect(await database.query('select n from orders')).toEqual([{ n: 2 }]);
-    expect(log.warnings('Orders.run()')).toEqual([]);
-  });
-});
+      expect(await database.query('select n from orders')).toEqual([{ n: 2 }]);
+      expect(log.warnings('Orders.run()')).toEqual([]);
+    });
+  },
+);
