@@ -124,9 +124,16 @@ export async function bullSuccessors(deploy: Deploy): Promise<void> {
   if (deploy.setup.isBroker) return;
   const options = { deduplication: { id: 'latest', keepLastIfActive: true } };
   await deploy.reach('crashing');
-  await deploy.writer.call('bullAdd', 'crashing', 'bull active', options, { behaviour: 'hang' });
+  const id = await deploy.writer.call('bullAdd', 'crashing', 'bull active', options, { behaviour: 'hang' });
   await deploy.ran('bull active');
-  await deploy.writer.call('bullAdd', 'crashing', 'bull successor', options);
+  // On a busy machine, the short lease can end. The job then waits again, and a duplicate of a waiting job is dropped.
+  const expectActive = async () =>
+    expect(await deploy.writer.call('bullJob', 'crashing', id, 'getState')).toBe('active');
+  await deploy.until(async () => {
+    await expectActive();
+    await deploy.writer.call('bullAdd', 'crashing', 'bull successor', options);
+    await expectActive();
+  });
 
   await deploy.reach('finishing');
   await deploy.ran('bull successor');
