@@ -412,17 +412,15 @@ for (const library of LIBRARIES) {
   }
 }
 
-it.runIf(isAvailable('sqlite'))(
-  "rejects Drizzle's synchronous SQLite transactions, which end before a push can finish",
-  async () => {
-    const { own } = databases.get('sqlite');
-    const sqliteQueue = queueOver(await openBackend({ url: own.url }));
-    const db = drizzle(new Sqlite(own.file));
-    onTestFinished(() => void db.$client.close());
-    const [pushed] = db.transaction((transaction) => [sqliteQueue.push(new BookOrder(), { transaction })]);
-    await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
-  },
-);
+// Such a transaction ends before a push can finish.
+it.runIf(isAvailable('sqlite'))("rejects Drizzle's synchronous SQLite transactions", async () => {
+  const { own } = databases.get('sqlite');
+  const sqliteQueue = queueOver(await openBackend({ url: own.url }));
+  const db = drizzle(new Sqlite(own.file));
+  onTestFinished(() => void db.$client.close());
+  const [pushed] = db.transaction((transaction) => [sqliteQueue.push(new BookOrder(), { transaction })]);
+  await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
+});
 
 it.each(KINDS)('joins a controlled Kysely transaction, also as MikroORM 7 holds it (%s)', async (kind) => {
   database = databases.get(kind).own;
