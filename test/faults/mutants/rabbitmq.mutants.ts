@@ -132,8 +132,7 @@ export const rabbitMqMutants: SourceMutants = {
       code(
         'settle',
         'const { channel, message } = receipt;',
-        // A broker can discard an ack that it has not read when the connection is cut.
-        'const { channel, message } = receipt;\n    const acked = await channel.ack(message);\n    await channel.confirmSettlements();',
+        'const { channel, message } = receipt;\n    const acked = await channel.ack(message);',
       ),
       code('settle', 'if (await channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
     ],
