@@ -50,6 +50,23 @@ describe.runIf(isTested('rabbitmq'))('an unconfirmed publish on a live connectio
       expect(await heldBy(backend, queuePrefix)).toEqual([]);
     });
 
+    it('leaves the job with the broker if the worker is lost meanwhile', async () => {
+      const queuePrefix = `test-lost-${operation}-`;
+      const wire = await openWire(vhost.url);
+      const backend = await openRabbitMq(wire.through(vhost.url), { queuePrefix });
+      const job = newJob();
+      await backend.store([job]);
+      const item = await nextItem(backend, 'mail');
+      const held = wire.script({ from: 'client', method: 'basic.publish', fate: 'hold' });
+      const settling = settleOne(backend, make(item));
+      await held;
+      await wire.disconnect();
+      wire.down();
+      await settling;
+      const other = await openRabbitMq(vhost.url, { queuePrefix });
+      expect(await drain(other, 'mail')).toEqual(new Map([[job.id, 1]]));
+    });
+
     it('that times out redelivers the job, and the late confirmation affects no other publish', async () => {
       const timeouts = manualTimeouts();
       const queuePrefix = `test-late-${operation}-`;

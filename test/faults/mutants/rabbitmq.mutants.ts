@@ -136,7 +136,12 @@ export const rabbitMqMutants: SourceMutants = {
       ),
       code('settle', 'if (await channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
     ],
-    caughtBy: caughtBy('silence: a release whose request is lost is unknown, and the job comes again'),
+    // A worker that lives on publishes the job again from its memory, which hides the early ack.
+    caughtBy: {
+      file: 'test/backends/rabbitmq/unconfirmed.test.ts',
+      backend: 'rabbitmq',
+      tests: ['leaves the job with the broker if the worker is lost meanwhile'],
+    },
   },
   'rabbitmq releases a job and keeps it': {
     patches: [
