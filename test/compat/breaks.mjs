@@ -6,12 +6,6 @@ import { relabelled, renamed, rollback, STORY_BREAKS, upgrade } from './story-br
 
 const names = (title) => ['names.test', '-t', title];
 
-const HARMFUL_MIGRATION = {
-  version: 999,
-  name: '0999_harmful',
-  statements: ['delete from kinetis_queue_paused_queues', 'insert into kinetis_queue_schema values (999, 0)'],
-};
-
 /** `check` selects the tests to run, and `evidence` must appear in the message of a failed test. */
 export const BREAKS = [
   {
@@ -106,7 +100,10 @@ export const BREAKS = [
   },
   {
     name: 'a migration that drops the paused queues',
-    replace: [/"sqlite": \[[^]*?(?=\n\t\])/, `$&, ${JSON.stringify(HARMFUL_MIGRATION)}`],
+    replace: [
+      /"sqlite": \[[^]*?"version": 2,[^]*?"statements": \[/,
+      '$&"delete from kinetis_queue_paused_queues",',
+    ],
     check: ['plain-jobs.test', '-t', 'written .* sqlite'],
     evidence: 'paused queue',
   },

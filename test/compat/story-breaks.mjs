@@ -182,7 +182,7 @@ export const STORY_BREAKS = [
     'lost failures of BullMQ parents',
     renamed('failsWithChild'),
     'bullFailedFlows',
-    'the state of doomed',
+    'the number of runs',
   ),
   storedBy040('other BullMQ repeat keys', [/"md5"/g, '"sha1"'], 'bullRepeatableJobs', 'the repeatable jobs'),
   storedBy040('lost next runs of BullMQ schedulers', renamed('ahead'), 'bullNextRuns', VIEWS),
