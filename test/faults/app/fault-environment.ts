@@ -52,6 +52,10 @@ export function backendOf(connection: FaultConnection, features: FeatureOptions 
   }
 }
 
+export function ownConnection(): FaultConnection {
+  return JSON.parse(faultVariable('FAULT_CONNECTION')) as FaultConnection;
+}
+
 export function featureSetup(): FeatureSetup | null {
   return JSON.parse(process.env['FAULT_FEATURES'] ?? 'null') as FeatureSetup | null;
 }
@@ -60,7 +64,7 @@ export function featureSetup(): FeatureSetup | null {
 export function faultConnections(history: HistoryWriter) {
   const open = (connection: FaultConnection, features?: FeatureOptions): BackendFactory =>
     withFailingCalls(backendOf(connection, features), history);
-  const own = JSON.parse(faultVariable('FAULT_CONNECTION')) as FaultConnection;
+  const own = ownConnection();
   const setup = featureSetup();
   if (setup === null) return { default: open(own) };
   const { stateStore, state, outbox, limit } = setup;

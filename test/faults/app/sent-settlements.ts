@@ -13,6 +13,11 @@ import { withMethods } from './with-methods.js';
 /** A worker can requeue the redelivery of a job while the stale ack of its first delivery is still in flight. */
 const keyOf = (id: string, operation: string): string => (operation === 'ack' ? `ack ${id}` : id);
 
+/** The body is not parsed, because some runs store malformed messages. */
+export function jobIdIn(body: ReservedItem['body']): string | undefined {
+  return /"id":"([0-9a-f]{32})"/.exec(Buffer.from(body).toString())?.[1];
+}
+
 /**
  * Records when settlements are passed to the backend. Events give only the time of the response, and another worker may
  * have completed a requeued job by then.
@@ -57,8 +62,7 @@ export class SentSettlements {
   }
 
   readonly #noted = (item: ReservedItem): ReservedItem => {
-    // The body is not parsed, because some runs store malformed messages.
-    const id = /"id":"([0-9a-f]{32})"/.exec(Buffer.from(item.body).toString())?.[1];
+    const id = jobIdIn(item.body);
     if (id !== undefined) this.#idOfReceipt.set(item.receipt, id);
     return item;
   };

@@ -2,12 +2,13 @@ import { Injectable, Module, type OnApplicationBootstrap } from '@nestjs/common'
 import { isIsolatedProcess, KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
-import { faultConnections, faultHistory, featureSetup } from './fault-environment.js';
+import { faultConnections, faultHistory, featureSetup, ownConnection } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
 import { FeatureJob, SteppedJob } from './feature.job.js';
 import { IsolatedJob } from './isolated.job.js';
 import { watchLoopLag } from './loop-lag.js';
 import { withNotedCommits } from './noted-commits.js';
+import { noteCopies } from './noted-copies.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { SentSettlements } from './sent-settlements.js';
 import { WorkflowChildJob, WorkflowJob } from './workflow.job.js';
@@ -15,6 +16,7 @@ import { WorkflowChildJob, WorkflowJob } from './workflow.job.js';
 const history = faultHistory();
 const sent = new SentSettlements();
 const connections = faultConnections(history);
+if (ownConnection().driver === 'rabbitmq') noteCopies(history);
 if (isIsolatedProcess()) history.write({ kind: 'child-up', child: process.pid });
 
 @Injectable()

@@ -1,3 +1,4 @@
+import type { CopiedEntry } from '../history/entries.js';
 import type { Evidence } from './evidence.js';
 import { type Delivery, isFinal, isReturned } from './deliveries.js';
 import {
@@ -13,6 +14,8 @@ import type { Cause } from './verdict.js';
 
 /** How long an ack that gets no response can still be in flight when its connection is lost. */
 const UNCONFIRMED_ACK_US = 2_000_000;
+/** How long a copy can wait for its confirmation, before the original is acked. */
+const UNCONFIRMED_COPY_US = 2_000_000;
 /** A lease is renewed after a third of its length, so a freeze of two thirds can let it expire. */
 const LOSABLE_PART = 2 / 3;
 
@@ -24,6 +27,22 @@ export function causeBetween(evidence: Evidence, earlier: Delivery, later: Deliv
     ? causeBeforeSettling(evidence, earlier, later)
     : causeAfterSettling(evidence, earlier, later);
   return cause ?? causeOfLateStart(evidence, earlier, later);
+}
+
+/** Counts the copies of a job whose original a fault may have left in the queue, before `later` was delivered. */
+export function interruptedCopies({ entries, faults }: Evidence, later: Delivery): number {
+  const isInterrupted = ({ process, atUs }: CopiedEntry): boolean =>
+    faults.some(
+      (span) =>
+        touches(span, process) &&
+        (reachesWire(span) || endsProcess(span)) &&
+        overlaps(span, atUs, atUs + UNCONFIRMED_COPY_US + UNCONFIRMED_ACK_US) &&
+        span.fromUs < later.fromUs,
+    );
+  return entries.filter(
+    (entry) =>
+      entry.kind === 'copied' && entry.id === later.id && entry.atUs < later.fromUs && isInterrupted(entry),
+  ).length;
 }
 
 function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {

@@ -231,6 +231,15 @@ describe('the checker accepts a run', () => {
     expect(run.end('worker-3', 0).settle('worker-3', 0).verdict()).toMatchObject({ violations: [] });
   });
 
+  it('in which a worker was killed while it copied a job that it had not started', () => {
+    const run = twoDone({ rules: ON_A_CHANNEL }).write('worker-1', { kind: 'copied', id: 'id-0' });
+    run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL').pass(10);
+    expect(run.deliver('worker-2', 0).deliver('worker-2', 0).verdict()).toMatchObject({
+      violations: [],
+      causes: { 'copy-interrupted': 1 },
+    });
+  });
+
   it('in which a worker prefetched and requeued the same job twice', () => {
     const brokenRules = (jobsWait: boolean) => {
       const run = twoDone({ jobsWait }).settle('worker-1', 0, { operation: 'defer' }).pass(0.5);

@@ -59,6 +59,17 @@ describe('the checker rejects, under P2,', () => {
 });
 
 describe('the checker rejects, under P3,', () => {
+  it.each([
+    ['was not interrupted', { killed: 'worker-1', afterSeconds: 10, deliveries: 2 }],
+    ['was made by a worker that lived on', { killed: 'worker-3', afterSeconds: 0, deliveries: 2 }],
+    ['already explains a delivery', { killed: 'worker-1', afterSeconds: 0, deliveries: 3 }],
+  ])('a delivery after the ack, if the copy of that job %s', (_, { killed, afterSeconds, deliveries }) => {
+    const run = twoDone({ rules: ON_A_CHANNEL }).write('worker-1', { kind: 'copied', id: 'id-0' });
+    run.pass(afterSeconds).fault('killed', killed).exit(killed, null, 'SIGKILL').pass(10);
+    for (let count = 0; count < deliveries; count += 1) run.deliver('worker-2', 0);
+    expect(run.broken()).toEqual(['delivered-after-settlement']);
+  });
+
   it('a delivery after a confirmed ack', () => {
     expect(twoDone().deliver('worker-1', 0).deliver('worker-2', 0, 2).broken()).toContain(
       'delivered-after-settlement',

@@ -21,6 +21,7 @@ export type Cause =
   | 'push-unknown'
   | 'retried'
   | 'connection-lost'
+  | 'copy-interrupted'
   | 'requeued'
   | 'service';
 

@@ -84,6 +84,12 @@ export interface SettleEntry extends EntryFields {
   readonly cause?: string;
 }
 
+/** A worker has begun to publish a job to RabbitMQ. If it holds that job, it acks the original once the copy is confirmed. */
+export interface CopiedEntry extends EntryFields {
+  readonly kind: 'copied';
+  readonly id: string;
+}
+
 /** A worker received a malformed message. */
 export interface MalformedEntry extends EntryFields {
   readonly kind: 'malformed';
@@ -219,6 +225,7 @@ export type HistoryEntry =
   | PushEntry
   | HandleEntry
   | SettleEntry
+  | CopiedEntry
   | MalformedEntry
   | FaultEntry
   | HealedEntry

@@ -1,5 +1,5 @@
 import type { Evidence, Rule } from '../evidence.js';
-import { causeBetween } from '../causes.js';
+import { causeBetween, interruptedCopies } from '../causes.js';
 import { type Delivery, isFinal, linesOf } from '../deliveries.js';
 import type { Cause, Violation } from '../verdict.js';
 
@@ -17,11 +17,15 @@ export function secondDeliveries(evidence: Evidence): SecondDeliveries {
   for (const deliveries of evidence.byId.values()) {
     // How many redeliveries each earlier delivery already explains.
     const used = new Map<Delivery, number>();
+    let usedCopies = 0;
     for (const [index, later] of deliveries.entries()) {
       if (index === 0) continue;
       const cause = takeCause(evidence, deliveries.slice(0, index), later, used);
-      if (cause === null) violations.push(unexplained(evidence, deliveries, later));
-      else causes.push(cause);
+      if (cause !== null) causes.push(cause);
+      else if (usedCopies < interruptedCopies(evidence, later)) {
+        usedCopies += 1;
+        causes.push('copy-interrupted');
+      } else violations.push(unexplained(evidence, deliveries, later));
     }
   }
   return { causes, violations };
