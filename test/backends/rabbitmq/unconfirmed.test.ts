@@ -60,7 +60,10 @@ describe.runIf(isTested('rabbitmq'))('an unconfirmed publish on a live connectio
       const held = wire.script({ from: 'client', method: 'basic.publish', fate: 'hold' });
       const settling = settleOne(backend, make(item));
       await held;
-      await wire.disconnect();
+      const disconnected = wire.disconnect();
+      // A closing connection drops the held publish, and needs the broker's reply to close.
+      wire.release();
+      await disconnected;
       wire.down();
       await settling;
       const other = await openRabbitMq(vhost.url, { queuePrefix });
