@@ -39,6 +39,7 @@ function reaches(file, matches, seen = new Set()) {
 const fileIs = {
   perBackend: (file) => reaches(file, (each) => each === join(root, 'test/support/servers.ts')),
   releaseOnly: (file) => /@module-tag release\b/.test(sourceOf(file)),
+  versioned: (file) => /@module-tag versions\b/.test(sourceOf(file)),
   // A helper or an expression may set the tag. A file too many only costs time, but one too few would never run.
   tagged: (file) => reaches(file, (each) => /(@module-tag |\[.*')release\b/.test(sourceOf(each))),
   alone: (file) => /tags: .*'alone'/.test(sourceOf(file)),
@@ -129,6 +130,7 @@ async function versionTests(run) {
     const backends = available.filter((name) => run.backends.includes(name));
     if (backends.length === 0) continue;
     const options = {
+      files: (file) => fileIs.perBackend(file) && (!fileIs.releaseOnly(file) || fileIs.versioned(file)),
       tags: '(!release || versions) && !fast',
       env: { KINETIS_TEST_SERVER: spec },
       launch: runNodeContained,

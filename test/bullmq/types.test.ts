@@ -22,14 +22,18 @@ host.readFile = (file) =>
     ? ts.sys.readFile(ORIGINAL)?.replace("from 'bullmq'", "from '@kinetis/nestjs-queue/bullmq'")
     : ts.sys.readFile(file);
 
-test.for([
-  ['bullmq', [ORIGINAL, SWITCHED, MIXED]],
-  ['bullmq-5', [SWITCHED, MIXED]],
-] as const)('programs compile against our declarations alongside those of %s', ([installed, files]) => {
+function expectToCompile(installed: string, files: readonly string[]): void {
   const paths = { bullmq: [resolve(`node_modules/${installed}/dist/esm/index.d.ts`)] };
   const problems = ts.getPreEmitDiagnostics(ts.createProgram(files, { ...OPTIONS, paths }, host));
   expect(ts.formatDiagnostics(problems, host)).toBe('');
-});
+}
+
+test('programs compile against our declarations alongside those of BullMQ 6', () =>
+  expectToCompile('bullmq', [ORIGINAL, SWITCHED, MIXED]));
+
+test('programs compile against our declarations alongside those of BullMQ 5', { tags: ['release'] }, () =>
+  expectToCompile('bullmq-5', [SWITCHED, MIXED]),
+);
 
 test(
   'programs and the packages around BullMQ compile if "bullmq" re-exports our classes',

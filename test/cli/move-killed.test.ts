@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests kill a process while it moves a backlog.
 import { expect, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { idOf, newJob } from '../support/backends/jobs.js';
@@ -99,10 +102,7 @@ test.runIf(isTested('redis'))(
   () => expectEachOnce(500, 3),
 );
 
-// Release: volume.
-test.runIf(isTested('redis'))('each of 10,000 jobs arrives once', { tags: ['release'] }, () =>
-  expectEachOnce(10_000, 50),
-);
+test.runIf(isTested('redis'))('each of 10,000 jobs arrives once', () => expectEachOnce(10_000, 50));
 
 test.runIf(isTested('redis'))(
   'if the destination cannot be searched, the jobs of the killed batch arrive twice, and no others',

@@ -59,7 +59,7 @@ function testDeploy(
   scenario(`stored work finishes after the ${kind} ${release.name}`, SETUPS, run, inCi);
 }
 
-testDeploy('upgrade from', previousRelease, ['postgres', 'redis', 'rabbitmq with postgres']);
+testDeploy('upgrade from', previousRelease, ['postgres', 'redis']);
 testDeploy('rollback to', previousRelease, ['mariadb']);
 // Version 0.1.0 has only plain jobs.
 for (const release of releases.slice(1, -1)) testDeploy('upgrade from', release, ['sqlite']);

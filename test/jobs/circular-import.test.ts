@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test compiles and starts several programs.
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -87,7 +89,7 @@ it(
   },
 );
 
-it('so does the advice for a token in the inject option', { tags: ['release'], timeout: 60_000 }, () => {
+it('so does the advice for a token in the inject option', { timeout: 60_000 }, () => {
   const message = run('cjs', 'service', { options: '{ inject: [Orders] }', parameter: 'name: Orders' });
   const [token, parameter = ''] = adviceIn(message);
   expectToRun({ options: `{ inject: [${token}] }`, parameter });

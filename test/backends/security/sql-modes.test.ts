@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test creates a database, and pushes many texts.
 import { describe, expect, test } from 'vitest';
 import { InvalidQueueArgumentException } from '../../../lib/contract/index.js';
 import { sql } from '../../../lib/sql.js';

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests start private servers with TLS.
 import { chmodSync, writeFileSync } from 'node:fs';
 import { createConnection, createPool } from 'mysql2/promise';
 import { inspect } from 'node:util';

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test creates a database with its own users.
 import { expect, it } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import {

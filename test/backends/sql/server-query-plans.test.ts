@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each set of plans needs a large backlog.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Backlog, openBacklog } from '../../support/sql/plans/backlog.js';
 import { growsOnMariadb, growsOnMysql, MYSQL_PLANS } from '../../support/sql/plans/mysql-plans.js';

@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test starts worker processes.
 import { expect, onTestFinished, test } from 'vitest';
 import { Work } from '../../support/apps/work.job.js';
 import { waitFor } from '../../support/eventually.js';
