@@ -40,6 +40,17 @@ test.each(['a worker process', 'an in-app worker'])(
   },
 );
 
+test('an isolated job that crashes loses none of its lines', async () => {
+  const web = await shop.startWeb();
+  const worker = shop.start(['dist/worker']);
+  await web.post('/jobs/crashing');
+  await eventually(() => expect(worker.output()).toContain('"job.failed"'));
+  await worker.stop();
+
+  const lines = worker.entries().filter(({ context }) => context === 'Crashing');
+  expect(lines.map(({ msg }) => msg)).toEqual(['first', 'second', 'last']);
+});
+
 test("requests are logged without the dashboard's password and without cookies", async () => {
   const web = await shop.startWeb();
   const login = btoa('ada:change-me');

@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import { LoggerModule } from 'nestjs-pino';
+import pino from 'pino';
 import { JobLogContext } from './job-log-context.js';
 
 @Module({
@@ -7,6 +8,7 @@ import { JobLogContext } from './job-log-context.js';
     LoggerModule.forRoot({
       pinoHttp: {
         level: 'info',
+        stream: pino.destination({ sync: true }), // keeps the last lines of a job that blocks or crashes
         redact: ['req.headers.authorization', 'req.headers.cookie', 'res.headers["set-cookie"]'],
       },
     }),

@@ -25,6 +25,15 @@ class Isolated {
   }
 }
 
+@Job({ isolated: true })
+class Crashing {
+  @Handle()
+  handle() {
+    for (const line of ['first', 'second', 'last']) new Logger('Crashing').log(line);
+    process.kill(process.pid, 'SIGKILL');
+  }
+}
+
 @Job({ steps: true })
 class WithSteps {
   @Handle()
@@ -42,7 +51,15 @@ class JobsController {
   push() {
     return this.queue.pushMany([new Plain(), new Plain(), new Isolated(), new Isolated(), new WithSteps()]);
   }
+
+  @Post('crashing')
+  pushCrashing() {
+    return this.queue.push(new Crashing());
+  }
 }
 
-@Module({ controllers: [JobsController], providers: [Mailer, ...provideJobs(Plain, Isolated, WithSteps)] })
+@Module({
+  controllers: [JobsController],
+  providers: [Mailer, ...provideJobs(Plain, Isolated, Crashing, WithSteps)],
+})
 export class FixtureModule {}
