@@ -20,7 +20,7 @@ async function runWith(argv) {
 /** Runs every fault once on each of these backends, with a new seed. MySQL is not a target of the matrix. */
 export function runFaultMatrix(backends) {
   const targets = backends.filter((name) => name !== 'mysql' && name !== 'pgbouncer');
-  return targets.length === 0 ? null : runWith([`--only=${targets.join(',')}`, '--parallel=4']);
+  return targets.length === 0 ? null : runWith([`--only=${targets.join(',')}`]);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) await report(() => runWith(process.argv.slice(2)));

@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { TARGET_NAMES, type TargetName } from '../target.js';
 import type { Variant } from '../run/execute.js';
@@ -50,7 +51,7 @@ recorded history. It needs the same servers as npm run test:servers.
   --queues=1|3       how many queues the jobs use; by default it varies between runs
   --features=on|off  whether tracking, keys, steps, schedules, batches, flows, debounce, limits and the outbox are at work too;
                      by default it varies between runs
-  --parallel=<n>     the number of concurrent runs; defaults to 3
+  --parallel=<n>     the number of concurrent runs; defaults to the number of cores
   --minutes=<n>      starts no run after this time; each round runs every scenario once
   --json=<file>      writes every verdict to a file
   --write-docs       writes the report to docs/reference/fault-testing.md instead of build/fault-testing.md
@@ -81,7 +82,8 @@ export function matrixOptions(argv: readonly string[]): MatrixOptions | null {
           ? RELEASE_RUNS
           : 1
         : count('--trials', values.trials),
-    parallel: values.parallel === undefined ? 3 : count('--parallel', values.parallel),
+    // With more runs than cores, workers get too little CPU to renew their short leases.
+    parallel: values.parallel === undefined ? availableParallelism() : count('--parallel', values.parallel),
     minutes: values.minutes === undefined ? Infinity : count('--minutes', values.minutes),
     forced: {
       ...(values.prefetch !== undefined && {
