@@ -1,7 +1,7 @@
 import { describe, test } from 'vitest';
 import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
-import { callScenarios } from './support/call-scenarios.js';
+import { callScenarios, testScenarios } from './support/call-scenarios.js';
 import { connectionScenarios, outageScenarios } from './support/connection-scenarios.js';
 import { flowScenarios } from './support/flow-scenarios.js';
 import { clientScenarios, habitScenarios } from './support/habit-scenarios.js';
@@ -44,7 +44,7 @@ for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitm
     if (site === 'redis') scenarios.push(...Object.entries({ ...redisScenarios, ...clientScenarios }));
     if (site === 'redis') scenarios.push(...Object.entries(outageScenarios));
 
-    test.concurrent.for(scenarios)('%s', async ([name, scenario], { expect }) => {
+    testScenarios(scenarios, async (name, scenario, expect) => {
       const [ours, theirs] = await Promise.all([run(scenario), (expected[name] ??= onBullMq(scenario))]);
       for (const [index, seen] of theirs.entries())
         expect(

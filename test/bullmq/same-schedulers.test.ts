@@ -1,6 +1,7 @@
 import * as bullMq5 from 'bullmq-5';
 import { describe, test, vi } from 'vitest';
 import { isTested } from '../support/servers.js';
+import { testScenarios } from './support/call-scenarios.js';
 import { bullMq5Scenarios } from './support/name-scenarios.js';
 import { HOUR, onBullMq, type Scenario, type Site, useSite } from './support/program.js';
 import { backoffScenario, repeatScenario, schedulerScenarios } from './support/scheduler-scenarios.js';
@@ -28,7 +29,7 @@ for (const site of ['redis', 'postgres', 'memory', 'sqlite', 'mariadb', 'rabbitm
       }),
     };
 
-    test.concurrent.for(Object.entries(scenarios))('%s', async ([name, scenario], { expect }) => {
+    testScenarios(Object.entries(scenarios), async (name, scenario, expect) => {
       const lib = scenario === repeatScenario || name in bullMq5Scenarios ? bullMq5 : undefined;
       const [ours, theirs] = await Promise.all([run(scenario), onBullMq(scenario, lib)]);
       expect(ours).toEqual(theirs);

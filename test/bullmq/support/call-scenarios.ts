@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { type ExpectStatic, test, type TestContext } from 'vitest';
 import { sleep } from '../../../lib/internal/time.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { fail } from './job-scenarios.js';
@@ -22,6 +23,21 @@ export async function seeEvents(p: Program, act: () => Promise<unknown>): Promis
   await act();
   await Promise.all([once(events, 'cleaned'), p.queue.clean(HOUR, 0)]);
   p.see(heard);
+}
+
+/**
+ * Runs the scenarios side by side, except those that call `seeEvents()`. Events keep their order only if they are less than
+ * a second late, and a process that is busy with many scenarios takes longer.
+ */
+export function testScenarios(
+  scenarios: readonly [string, Scenario][],
+  check: (name: string, scenario: Scenario, expect: ExpectStatic) => Promise<void>,
+): void {
+  const seesEvents = ([, scenario]: [string, Scenario]) => String(scenario).includes(seeEvents.name);
+  const body = ([name, scenario]: [string, Scenario], { expect }: TestContext) =>
+    check(name, scenario, expect);
+  test.concurrent.for(scenarios.filter((each) => !seesEvents(each)))('%s', body);
+  test.for(scenarios.filter(seesEvents))('%s', body);
 }
 
 export const callScenarios: Record<string, Scenario> = {
