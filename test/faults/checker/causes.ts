@@ -1,4 +1,3 @@
-import type { CopiedEntry } from '../history/entries.js';
 import type { Evidence } from './evidence.js';
 import { type Delivery, isFinal, isReturned } from './deliveries.js';
 import {
@@ -29,19 +28,22 @@ export function causeBetween(evidence: Evidence, earlier: Delivery, later: Deliv
   return cause ?? causeOfLateStart(evidence, earlier, later);
 }
 
-/** Counts the copies of a job whose original a fault may have left in the queue, before `later` was delivered. */
-export function interruptedCopies({ entries, faults }: Evidence, later: Delivery): number {
-  const isInterrupted = ({ process, atUs }: CopiedEntry): boolean =>
-    faults.some(
-      (span) =>
-        touches(span, process) &&
-        (reachesWire(span) || endsProcess(span)) &&
-        overlaps(span, atUs, atUs + UNCONFIRMED_COPY_US + UNCONFIRMED_ACK_US) &&
-        span.fromUs < later.fromUs,
-    );
-  return entries.filter(
+/**
+ * Counts the copies of a job whose original a fault may have left in the queue, before `later` was delivered. RabbitMQ gets
+ * the copy before the ack of the original, so both are delivered if the connection or the worker is lost in between.
+ */
+export function interruptedCopies(evidence: Evidence, later: Delivery): number {
+  return evidence.entries.filter(
     (entry) =>
-      entry.kind === 'copied' && entry.id === later.id && entry.atUs < later.fromUs && isInterrupted(entry),
+      entry.kind === 'copied' &&
+      entry.id === later.id &&
+      entry.atUs < later.fromUs &&
+      mayLoseAck(
+        evidence,
+        entry.process,
+        { fromUs: entry.atUs, toUs: entry.atUs + UNCONFIRMED_COPY_US },
+        later,
+      ),
   ).length;
 }
 
@@ -127,19 +129,31 @@ function causeAfterSettling(
   const { confirmsAcks, redelivers } = facts.rules;
   if (redelivers) return 'service';
   if (confirmsAcks) return null;
-  const lost = faults.some(
+  const sent = { fromUs: settledUs, toUs: settledUs };
+  return mayLoseAck(evidence, process, sent, later) ? 'connection-lost' : null;
+}
+
+/** Whether a fault before `later` may have lost an ack that gets no response, and was sent within this time. */
+function mayLoseAck(
+  evidence: Evidence,
+  process: string,
+  { fromUs, toUs }: Pick<FaultSpan, 'fromUs' | 'toUs'>,
+  later: Delivery,
+): boolean {
+  const lost = evidence.faults.some(
     (span) =>
       touches(span, process) &&
       (reachesWire(span) || endsProcess(span)) &&
-      overlaps(span, settledUs - LATE_US, settledUs + UNCONFIRMED_ACK_US) &&
+      overlaps(span, fromUs - LATE_US, toUs + UNCONFIRMED_ACK_US) &&
       span.fromUs < later.fromUs,
   );
   // After a long freeze, a process acks before it notices that its connection is gone. An ack written just before the
   // freeze may also never have been sent.
-  const lostUnseen =
-    wasSilent(evidence, process, settledUs - UNCONFIRMED_ACK_US, settledUs) ||
-    fellSilent(evidence, process, settledUs, later.fromUs);
-  return lost || lostUnseen ? 'connection-lost' : null;
+  return (
+    lost ||
+    wasSilent(evidence, process, fromUs - UNCONFIRMED_ACK_US, toUs) ||
+    fellSilent(evidence, process, toUs, later.fromUs)
+  );
 }
 
 /** Whether a process froze just after `sinceUs`, for long enough that the server had disconnected it by `byUs`. */

@@ -226,6 +226,7 @@ describe('the checker accepts a run', () => {
 
   it('in which a worker was killed between the publish of a job that was requeued and the ack of its original', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).start('worker-1', 0).threw('worker-1', 0);
+    run.write('worker-1', { kind: 'copied', id: 'id-0' });
     run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
     run.start('worker-2', 0).start('worker-3', 0).end('worker-2', 0).settle('worker-2', 0);
     expect(run.end('worker-3', 0).settle('worker-3', 0).verdict()).toMatchObject({ violations: [] });

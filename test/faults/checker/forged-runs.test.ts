@@ -123,6 +123,7 @@ describe('the checker rejects, under P4,', () => {
 
   it('a third copy of a job whose worker was killed while it was requeued', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).start('worker-1', 0).threw('worker-1', 0);
+    run.write('worker-1', { kind: 'copied', id: 'id-0' });
     run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
     for (const worker of ['worker-2', 'worker-3', 'worker-4']) run.start(worker, 0);
     for (const worker of ['worker-2', 'worker-3', 'worker-4']) run.end(worker, 0).settle(worker, 0);

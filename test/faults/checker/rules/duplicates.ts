@@ -15,8 +15,8 @@ export function secondDeliveries(evidence: Evidence): SecondDeliveries {
   const causes: Cause[] = [];
   const violations: Violation[] = [];
   for (const deliveries of evidence.byId.values()) {
-    // How many redeliveries each earlier delivery already explains.
-    const used = new Map<Delivery, number>();
+    // The deliveries that already explain a redelivery.
+    const used = new Set<Delivery>();
     let usedCopies = 0;
     for (const [index, later] of deliveries.entries()) {
       if (index === 0) continue;
@@ -35,26 +35,16 @@ function takeCause(
   evidence: Evidence,
   earlier: readonly Delivery[],
   later: Delivery,
-  used: Map<Delivery, number>,
+  used: Set<Delivery>,
 ): Cause | null {
   for (const candidate of earlier.toReversed()) {
-    const uses = used.get(candidate) ?? 0;
-    if (uses >= usesOf(evidence, candidate)) continue;
+    if (used.has(candidate)) continue;
     const cause = causeBetween(evidence, candidate, later);
     if (cause === null) continue;
-    used.set(candidate, uses + 1);
+    used.add(candidate);
     return cause;
   }
   return null;
-}
-
-/**
- * How many redeliveries one delivery can explain. Without leases, a requeued job is published before the original is
- * acked, so both are delivered if the connection or the worker is lost in between.
- */
-function usesOf({ facts }: Evidence, { threw, settled }: Delivery): number {
-  const goesBack = settled === null ? threw !== null : settled.operation !== 'ack';
-  return !facts.rules.leases && goesBack ? 2 : 1;
 }
 
 function unexplained(evidence: Evidence, deliveries: readonly Delivery[], later: Delivery): Violation {
