@@ -84,7 +84,11 @@ async function checkTiers() {
 
 /** Installs the libraries of test/backends/orms unless they are current, and runs its tests. */
 async function ormTests(run) {
-  if (!run.backends.some((name) => ['postgres', 'mariadb', 'mysql'].includes(name))) return null;
+  // MariaDB and MySQL share their cases, so each needs its own run.
+  const runs = [['postgres', 'mariadb'], ['mysql']]
+    .map((names) => names.filter((name) => run.backends.includes(name)))
+    .filter((names) => names.length > 0);
+  if (runs.length === 0) return null;
   const cwd = join(root, 'test/backends/orms');
   if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
     await mustRun('npm', ['ci'], { cwd });
@@ -94,7 +98,10 @@ async function ormTests(run) {
     await mustRun('npx', ['--no-install', 'prisma', 'generate', `--schema=prisma/${schema}`], { cwd, env });
   }
   const vitestArguments = ['--config=test/backends/orms/vitest.config.ts', ...run.vitestArguments];
-  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+  const options = { files: () => true, tags: '!release', builds: ['lib'] };
+  const counts = [];
+  for (const backends of runs) counts.push(await vitest({ backends, vitestArguments }, options));
+  return sum(counts);
 }
 
 /** Installs the libraries of test/recipes unless they are current, and follows the pages of docs/recipes. */
@@ -188,21 +195,19 @@ export const TIERS = {
     command: 'npm run test:servers',
     summary: 'PostgreSQL, MariaDB, Redis, RabbitMQ, SQS and the packed package',
     backends: SERVERS,
-    steps: { tests: serverTests, orms: ormTests, package: general(checkPackage) },
-    // Each of them often waits for the registry.
-    sideBySide: ['orms', 'package'],
+    steps: { tests: serverTests, package: general(checkPackage) },
   },
   release: {
     command: 'npm run test:release',
     summary:
-      'slow tests, other server and client versions, random seeds, the simulation, Node 24, mutants and the fault matrix',
+      'slow tests, the ORMs, other server and client versions, random seeds, the simulation, Node 24, mutants and the fault matrix',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
       tiers: general(checkTiers),
       tagged: taggedTests,
       alone: aloneTests,
       variants: variantTests,
-      orms: (run) => ormTests({ ...run, backends: run.backends.filter((name) => name === 'mysql') }),
+      orms: ormTests,
       versions: versionTests,
       clients: script(checkClients),
       seeds: randomSeedTests,

@@ -1,8 +1,6 @@
 // Runs one test tier. CONTRIBUTING.md describes the tiers.
 import { parseArgs } from 'node:util';
-import { ensureBuilt } from './build.mjs';
 import { report } from './count-results.mjs';
-import { finishAll } from './run.mjs';
 import { chooseBackends, withBackends } from './test-backends.mjs';
 import { TIERS } from './test-tiers.mjs';
 
@@ -35,20 +33,15 @@ function readArguments() {
 async function runSteps({ steps, ...run }) {
   const total = { passed: 0, failed: 0 };
   const summary = [];
-  async function runStep(name) {
+  for (const name of steps) {
     const start = performance.now();
     const count = await tier.steps[name](run);
-    if (count === null) return;
+    if (count === null) continue;
     total.passed += count.passed;
     total.failed += count.failed;
     const minutes = ((performance.now() - start) / 60_000).toFixed(1);
     summary.push(`  ${name} (${minutes} min): ${count.passed} passed, ${count.failed} failed`);
   }
-  const last = steps.filter((name) => tier.sideBySide?.includes(name));
-  for (const name of steps) if (!last.includes(name)) await runStep(name);
-  // Two steps must not build the library at once.
-  if (last.length > 1) await ensureBuilt();
-  await finishAll(last.map(runStep));
   console.log(['', `${tier.command} on ${run.backends.join(', ')}`, ...summary].join('\n'));
   if (total.passed + total.failed === 0) console.error('No test ran. Check the filters and the tier.');
   return total;

@@ -25,7 +25,7 @@ async function statusOf(url: string, headers: Record<string, string> = {}): Prom
 }
 
 // test/bull-board/guard.test.ts tries every route of the guard.
-test('the sample guards its board with SAMPLE_BOARD_PASSWORD', async () => {
+test('the sample guards its board with SAMPLE_BOARD_PASSWORD', { tags: ['release'] }, async () => {
   const { env } = await sampleFolder();
   const { address } = await startWeb({ ...env, SAMPLE_BOARD_PASSWORD: PASSWORD });
   const url = `${address}/queues/api/queues`;

@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test compiles the declarations of BullMQ and ours.
 import { resolve } from 'node:path';
 import ts from 'typescript';
 import { expect, test } from 'vitest';
@@ -31,20 +33,15 @@ function expectToCompile(installed: string, files: readonly string[]): void {
 test('programs compile against our declarations alongside those of BullMQ 6', () =>
   expectToCompile('bullmq', [ORIGINAL, SWITCHED, MIXED]));
 
-test('programs compile against our declarations alongside those of BullMQ 5', { tags: ['release'] }, () =>
-  expectToCompile('bullmq-5', [SWITCHED, MIXED]),
-);
+test('programs compile against our declarations alongside those of BullMQ 5', () =>
+  expectToCompile('bullmq-5', [SWITCHED, MIXED]));
 
-test(
-  'programs and the packages around BullMQ compile if "bullmq" re-exports our classes',
-  { tags: ['release'] },
-  () => {
-    const paths = { bullmq: [resolve('dist/lib/bullmq.d.ts')] };
-    const program = ts.createProgram([ORIGINAL], { ...OPTIONS, paths, skipLibCheck: false }, host);
-    const problems = program
-      .getSourceFiles()
-      .filter(({ fileName }) => /typed-program|bullmq-otel|@nestjs\/bullmq|dist\/lib\/bullmq/.test(fileName))
-      .flatMap((file) => program.getSemanticDiagnostics(file));
-    expect(ts.formatDiagnostics(problems, host)).toBe('');
-  },
-);
+test('programs and the packages around BullMQ compile if "bullmq" re-exports our classes', () => {
+  const paths = { bullmq: [resolve('dist/lib/bullmq.d.ts')] };
+  const program = ts.createProgram([ORIGINAL], { ...OPTIONS, paths, skipLibCheck: false }, host);
+  const problems = program
+    .getSourceFiles()
+    .filter(({ fileName }) => /typed-program|bullmq-otel|@nestjs\/bullmq|dist\/lib\/bullmq/.test(fileName))
+    .flatMap((file) => program.getSemanticDiagnostics(file));
+  expect(ts.formatDiagnostics(problems, host)).toBe('');
+});

@@ -108,7 +108,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     await pushOne();
   });
 
-  test('a missing permission is reported', async () => {
+  test('a missing permission is reported', { tags: ['release', 'versions'] }, async () => {
     await pushOne();
     const user = vhost.name;
     await rabbitmqctl('add_user', user, 'hunter2');

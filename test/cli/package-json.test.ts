@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test starts the built command.
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

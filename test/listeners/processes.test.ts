@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test starts a web process and a worker.
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Queue } from '../../lib/api/index.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';

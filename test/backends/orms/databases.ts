@@ -21,7 +21,7 @@ export interface Database {
   drop(): Promise<unknown>;
 }
 
-/** The servers tier tests SQLite too, and runs `mysql` on MariaDB. The release tier tests only MySQL. */
+/** A run on MySQL tests nothing else. The other run tests SQLite too, and runs `mysql` on MariaDB. */
 export function isAvailable(kind: Kind): boolean {
   if (isTested('mysql')) return kind === 'mysql';
   return { sqlite: true, postgresql: isTested('postgres'), mysql: isTested('mariadb') }[kind];

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test makes many calls with 200 jobs through a proxy.
 import { expect, it, onTestFinished } from 'vitest';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 import { openProducer, Plain, WithSteps } from '../../support/sql/producer.js';

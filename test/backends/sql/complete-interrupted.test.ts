@@ -86,39 +86,43 @@ function interruptionCases(): void {
     expect(await counts()).toMatchObject(EMPTY);
   });
 
-  it('has each effect once, and records each outcome, wherever the worker crashes', async () => {
-    const crashes = await forEachCrashPoint(async (crash) => {
-      await reset();
-      const next = open((delivery, { label }) => pay(delivery, label, { result: label }));
-      const [id] = await next.queue.chain([
-        { job: new LabelledJob('first'), track: true },
-        new LabelledJob('second'),
-      ]);
-      const doomed = open(undefined, crash.intercept);
-      let transaction: Promise<unknown> | undefined;
-      const killed = deferred<never>();
-      doomed.handler = (delivery, { label }) => {
-        // The database rolls back the open transaction of a killed process.
-        const complete: JobDelivery['complete'] = (options) =>
-          Promise.race([delivery.complete(options), killed.promise]);
-        return (transaction = pay({ complete } as JobDelivery, label, { result: label }));
-      };
-      await crash.run(() => doomed.runNext());
-      killed.promise.catch(() => undefined);
-      killed.reject(DECLINED);
-      await transaction?.catch(() => undefined);
-      const hadCommitted = (await payments()).length > 0;
-      await expireLeases();
-      await expireClaims();
-      while ((await counts()).ready > 0) await next.runNext({ crashAllowance: hadCommitted ? 0 : 1 });
-      expect(await payments()).toEqual(['first', 'second']);
-      expect(await counts()).toMatchObject(EMPTY);
-      const status = await next.queue.job(id!).status();
-      expect(status).toMatchObject({ state: 'succeeded', result: 'first' });
-      if (hadCommitted) expect([status?.attempts, next.begun]).toEqual([1, ['second']]);
-    });
-    expect(crashes).toBeGreaterThan(8);
-  });
+  it(
+    'has each effect once, and records each outcome, wherever the worker crashes',
+    { tags: ['release', 'versions'] },
+    async () => {
+      const crashes = await forEachCrashPoint(async (crash) => {
+        await reset();
+        const next = open((delivery, { label }) => pay(delivery, label, { result: label }));
+        const [id] = await next.queue.chain([
+          { job: new LabelledJob('first'), track: true },
+          new LabelledJob('second'),
+        ]);
+        const doomed = open(undefined, crash.intercept);
+        let transaction: Promise<unknown> | undefined;
+        const killed = deferred<never>();
+        doomed.handler = (delivery, { label }) => {
+          // The database rolls back the open transaction of a killed process.
+          const complete: JobDelivery['complete'] = (options) =>
+            Promise.race([delivery.complete(options), killed.promise]);
+          return (transaction = pay({ complete } as JobDelivery, label, { result: label }));
+        };
+        await crash.run(() => doomed.runNext());
+        killed.promise.catch(() => undefined);
+        killed.reject(DECLINED);
+        await transaction?.catch(() => undefined);
+        const hadCommitted = (await payments()).length > 0;
+        await expireLeases();
+        await expireClaims();
+        while ((await counts()).ready > 0) await next.runNext({ crashAllowance: hadCommitted ? 0 : 1 });
+        expect(await payments()).toEqual(['first', 'second']);
+        expect(await counts()).toMatchObject(EMPTY);
+        const status = await next.queue.job(id!).status();
+        expect(status).toMatchObject({ state: 'succeeded', result: 'first' });
+        if (hadCommitted) expect([status?.attempts, next.begun]).toEqual([1, ['second']]);
+      });
+      expect(crashes).toBeGreaterThan(8);
+    },
+  );
 
   it("passes a flow's result on, and counts the job once, after a crash between the commit and the ack", async () => {
     const paid = deferred();

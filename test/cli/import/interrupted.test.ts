@@ -19,32 +19,36 @@ function beforeRemoval(action: () => unknown): void {
 }
 
 describe.runIf(isTested('redis'))('import bullmq', () => {
-  test('cut off at any request to either side, a second run leaves each job and schedule once', async () => {
-    const { send } = RedisConnection.prototype;
-    for (let point = 0, wasCut = true; wasCut; point += 1) {
-      const { old, add, run, drain, stored, env } = await importFixture();
-      const ids = [...(await add(2)), (await old.upsertJobScheduler('due', { every: HOUR })).id];
-      await add(1, { delay: HOUR, deduplication: { id: 'once' } });
-      await old.upsertJobScheduler('yearly', { pattern: '0 3 1 7 *' });
-      let left = point;
-      const spy = vi.spyOn(RedisConnection.prototype, 'send').mockImplementation(function (
-        this: RedisConnection,
-        ...args
-      ) {
-        if (args[0].toLowerCase().startsWith('eval')) left -= 1;
-        return left < 0 ? Promise.reject(new NoResponse(true, null)) : send.apply(this, args);
-      });
-      const first = await run().finally(() => spy.mockRestore());
-      wasCut = left < 0;
-      expect(first.code, first.err).toBe(wasCut ? 69 : 0);
-      if (first.tally) expect(first.tally.total).toBe(5);
-      expect(await run()).toMatchObject({ code: 0 });
-      expect(await drain()).toEqual(ids);
-      expect(await stored('delayed')).toHaveLength(1);
-      expect((await jsonOf(['schedules', 'list'], { env })).json).toMatchObject({ schedules: [{}, {}] });
-      expect([await old.count(), await old.getJobSchedulersCount()]).toEqual([0, 0]);
-    }
-  });
+  test(
+    'cut off at any request to either side, a second run leaves each job and schedule once',
+    { tags: ['release', 'versions'] },
+    async () => {
+      const { send } = RedisConnection.prototype;
+      for (let point = 0, wasCut = true; wasCut; point += 1) {
+        const { old, add, run, drain, stored, env } = await importFixture();
+        const ids = [...(await add(2)), (await old.upsertJobScheduler('due', { every: HOUR })).id];
+        await add(1, { delay: HOUR, deduplication: { id: 'once' } });
+        await old.upsertJobScheduler('yearly', { pattern: '0 3 1 7 *' });
+        let left = point;
+        const spy = vi.spyOn(RedisConnection.prototype, 'send').mockImplementation(function (
+          this: RedisConnection,
+          ...args
+        ) {
+          if (args[0].toLowerCase().startsWith('eval')) left -= 1;
+          return left < 0 ? Promise.reject(new NoResponse(true, null)) : send.apply(this, args);
+        });
+        const first = await run().finally(() => spy.mockRestore());
+        wasCut = left < 0;
+        expect(first.code, first.err).toBe(wasCut ? 69 : 0);
+        if (first.tally) expect(first.tally.total).toBe(5);
+        expect(await run()).toMatchObject({ code: 0 });
+        expect(await drain()).toEqual(ids);
+        expect(await stored('delayed')).toHaveLength(1);
+        expect((await jsonOf(['schedules', 'list'], { env })).json).toMatchObject({ schedules: [{}, {}] });
+        expect([await old.count(), await old.getJobSchedulersCount()]).toEqual([0, 0]);
+      }
+    },
+  );
 
   test('copies that were cleared after a crash are stored again', async () => {
     const { add, run, drain, queue, env } = await importFixture();

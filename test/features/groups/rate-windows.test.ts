@@ -49,7 +49,7 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
         [7, 2, 40, 2],
       ])(
         'starts at most %i in %d s, and 90 percent of that, with round trips of %i ms on %i workers',
-        { tags: place.startsWith('override') ? ['release'] : [] },
+        { tags: place === 'queue' ? [] : ['release'] },
         async (max, perSeconds, tripMs, workers) => {
           const rate = { max, perSeconds };
           const isOverride = place.startsWith('override');

@@ -94,6 +94,7 @@ afterEach(async () => {
 
 it.each([[['default']], [['default', 'other']]])(
   'gives a backlog 95 percent of 100 per second on four workers of %j, and exceeds no window',
+  { tags: ['release'] },
   async (queues) => {
     await fill(600);
     const rate = { max: 100, perSeconds: 1, burst: 11 };

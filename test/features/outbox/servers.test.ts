@@ -252,6 +252,7 @@ it.runIf(isTested('postgres') && isTested('rabbitmq'))(
 
 it.runIf(isTested('postgres') && isTested('redis'))(
   'worker processes relay every job, although one is killed while its broker is silent',
+  { tags: ['release', 'versions'] },
   async () => {
     const connection = await newQueueDatabase(driverNamed('postgresql'));
     const [url, prefix, client] = [redisTestUrl(), `kinetis_test_outbox_${process.pid}`, plainClient()];

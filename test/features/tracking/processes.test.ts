@@ -1,3 +1,5 @@
+// @module-tag release
+// The test starts and kills worker processes.
 import { expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';

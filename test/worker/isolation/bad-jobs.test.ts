@@ -103,7 +103,7 @@ describe('a crash fails only its attempt', () => {
     expect(worker.output).not.toContain(secret);
   }
 
-  test('after too many buffers', () => check(new Bounded({ act: 'buffers' }), 'memory'));
+  test('after too many buffers', RELEASE, () => check(new Bounded({ act: 'buffers' }), 'memory'));
   test('after too many objects', RELEASE, () => check(new Bounded({ act: 'heap' }), 'memory'));
   test('with a limit below the size of the application', RELEASE, () =>
     check(new TooBounded({ act: 'pid' }), 'memory'),

@@ -89,14 +89,18 @@ describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step
 });
 
 describe.runIf(isTested('postgres'))('a handler that ignores its signal', () => {
-  it('is settled once, keeps its slot, and ends the worker with 1 when all slots are abandoned', async () => {
-    await open(await newPostgresFixture(), 90);
-    await queue.pushMany([new Deaf(), new Deaf()]);
-    const worker = startWorker('--queue=deaf', '--concurrency=2');
-    await fixture.seen('aborted', 2);
-    expect(await worker.exit()).toBe(1);
-    expect(fixture.lines('start')).toHaveLength(2);
-    expect(fixture.lines('JobFailedPermanently')).toHaveLength(2);
-    expect(await queue.counts('deaf')).toMatchObject({ ready: 0, reserved: 0, failed: 2 });
-  });
+  it(
+    'is settled once, keeps its slot, and ends the worker with 1 when all slots are abandoned',
+    { tags: ['release', 'versions'] },
+    async () => {
+      await open(await newPostgresFixture(), 90);
+      await queue.pushMany([new Deaf(), new Deaf()]);
+      const worker = startWorker('--queue=deaf', '--concurrency=2');
+      await fixture.seen('aborted', 2);
+      expect(await worker.exit()).toBe(1);
+      expect(fixture.lines('start')).toHaveLength(2);
+      expect(fixture.lines('JobFailedPermanently')).toHaveLength(2);
+      expect(await queue.counts('deaf')).toMatchObject({ ready: 0, reserved: 0, failed: 2 });
+    },
+  );
 });
