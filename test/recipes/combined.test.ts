@@ -1,9 +1,9 @@
-import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import { codeBlocks } from '../docs/pages.js';
-import { administer, driverNamed } from '../support/sql/servers.js';
+import { newUsers } from '../support/sql/grants.js';
+import { driverNamed } from '../support/sql/servers.js';
 import { eventually, Shop } from './support/shop.js';
 
 const JOBS = ['CreateInvoice', 'BuildSalesReport', 'FulfillOrder', 'CompressFile'];
@@ -22,18 +22,17 @@ const GRANTS = ['backends/sql', 'recipes/drizzle'].flatMap((page) =>
   codeBlocks(readFileSync(`docs/${page}.md`, 'utf8')),
 );
 
-/** Deploys to an empty database with the users and grants of the manual, whose names begin with `prefix` instead of "queue". */
-async function deploy(shop: Shop, prefix: string): Promise<void> {
+/** Deploys to an empty database with the users and grants of the manual. */
+async function deploy(shop: Shop, { userOf, renamed }: ReturnType<typeof newUsers>): Promise<void> {
   const { database } = shop;
   const grants = (...names: string[]): string =>
-    names
-      .map((name) => GRANTS.find(({ marker }) => marker === `grants: ${name}`).code)
-      .join('')
-      .replaceAll(/\bqueue_/g, `${prefix}_`)
-      .replaceAll(/\bshop\b/g, database.server.database);
-  const connectAs = (role: string): void => {
+    renamed(
+      names.map((name) => GRANTS.find(({ marker }) => marker === `grants: ${name}`).code).join(''),
+      database.server.database,
+    );
+  const connectAs = (role: 'migrator' | 'operator'): void => {
     const url = Object.assign(new URL(database.url), {
-      username: `${prefix}_${role}`,
+      username: userOf(role),
       password: 'choose-one',
     });
     shop.write('.env', shop.read('.env').replace(/^DATABASE_URL=.*/m, `DATABASE_URL=${url}`));
@@ -45,18 +44,12 @@ async function deploy(shop: Shop, prefix: string): Promise<void> {
   const [{ command }] = parse(shop.read('migrate.yaml')).spec.template.spec.containers;
   await shop.run(command.map((word: string) => `'${word}'`).join(' '));
   const afterwards = grants('postgresql after', 'postgresql state', 'drizzle after');
-  await database.query(`set role ${prefix}_migrator; set search_path = queue; ${afterwards}`);
+  await database.query(`set role ${userOf('migrator')}; set search_path = queue; ${afterwards}`);
   connectAs('operator');
 }
 
-async function dropUsers(prefix: string): Promise<void> {
-  for (const role of ['migrator', 'pusher', 'worker', 'operator', 'reader', 'monitor'])
-    await administer(driverNamed('postgresql'), `drop role if exists ${prefix}_${role}`);
-}
-
 test('Drizzle, pino, a schedule, steps and an isolated job work together without a warning', async () => {
-  const prefix = `kinetis_test_${randomBytes(4).toString('hex')}`;
-  onTestFinished(() => dropUsers(prefix));
+  const users = newUsers(driverNamed('postgresql'));
   const shop = await Shop.create('combined');
   onTestFinished(() => shop.remove());
   for (const recipe of ['drizzle', 'pino']) await shop.follow(recipe);
@@ -64,7 +57,7 @@ test('Drizzle, pino, a schedule, steps and an isolated job work together without
   shop.copy('test/recipes/support/place-orders.mjs', 'place-orders.mjs');
   shop.write('compress.mjs', PUSH_ISOLATED_JOB);
   await shop.run('npm run build');
-  await deploy(shop, prefix);
+  await deploy(shop, users);
 
   const worker = shop.start(['dist/worker', '--concurrency-per-queue=10']);
   const web = await shop.startWeb();

@@ -19,19 +19,32 @@ function statementsOf(block: string): string[] {
     .filter((statement) => statement !== '');
 }
 
-/** A database whose tables the migrator made, with every role that docs/backends/sql.md grants. Only names differ from the page. */
-export async function granted(driver: ServerDriver) {
-  const isPostgresql = driver.name === 'postgresql';
+/**
+ * Gives the manual's users names for the current test, and drops them when it ends. Call it before creating their database,
+ * which must be dropped first.
+ */
+export function newUsers(driver: ServerDriver) {
   const prefix = `kinetis_test_${randomBytes(4).toString('hex')}`;
   const userOf = (role: Role): string => `${prefix}_${role}`;
   onTestFinished(async () => {
     for (const role of roles) {
-      await administer(driver, `drop ${isPostgresql ? 'role' : 'user'} if exists ${userOf(role)}`);
+      await administer(
+        driver,
+        `drop ${driver.name === 'postgresql' ? 'role' : 'user'} if exists ${userOf(role)}`,
+      );
     }
   });
+  const renamed = (statements: string, database: string): string =>
+    statements.replaceAll(/\bqueue_(?=[a-z]+\b)/g, `${prefix}_`).replaceAll(/\bshop\b/g, database);
+  return { userOf, renamed };
+}
+
+/** A database whose tables the migrator made, with every role that docs/backends/sql.md grants. Only names differ from the page. */
+export async function granted(driver: ServerDriver) {
+  const isPostgresql = driver.name === 'postgresql';
+  const { userOf, renamed } = newUsers(driver);
   const database = await newDatabase(driver);
-  const named = (statement: string): string =>
-    statement.replaceAll(/\bqueue_(?=[a-z]+\b)/g, `${prefix}_`).replaceAll(/\bshop\b/g, database);
+  const named = (statement: string): string => renamed(statement, database);
   if (isPostgresql) {
     // What everybody has otherwise: a database of one's own may have taken it away.
     await administer(driver, `revoke all on database ${database} from public`);
