@@ -12,7 +12,7 @@ import {
   Worker,
 } from '@kinetis/nestjs-queue/bullmq';
 import { report } from './channel.js';
-import { connectionsOfEnvironment, isCrashing } from './connections.js';
+import { connectionsOfEnvironment } from './connections.js';
 import { PAYLOAD } from './payload.js';
 
 /** `throw` and `hang` succeed in a worker that is fixed. The name of a job is its label. */
@@ -44,7 +44,7 @@ export class BullMq implements OnApplicationBootstrap, OnModuleDestroy {
   /** The prefix keeps these queues apart from the native ones of the same names. */
   readonly #options = {
     prefix: 'shop',
-    connection: connectionsOfEnvironment(isCrashing() && this.#watched.length > 0 ? { leaseSeconds: 3 } : {}),
+    connection: connectionsOfEnvironment(),
   };
   readonly #queues = new Map<string, Queue>();
   readonly #workers: Worker[] = [];

@@ -18,6 +18,12 @@ export type Connections = Record<string, readonly [backend: keyof typeof FACTORI
 export const isCrashing = (): boolean => process.env['APP_LOSES_PUSHES'] !== undefined;
 
 /**
+ * Lets the next worker take over soon after the kill. The jobs must not carry this lease: a client that pushes such a job
+ * waits only a sixth of it for a lock, which is too short for SQLite on a busy machine.
+ */
+const SHORT_LEASE = { leaseSeconds: 3 };
+
+/**
  * No push reaches the queue, so features stay between recording a push and confirming it. Replacing `store()` turns commits
  * off, which would leave no such state. All other processes use them. An ack is lost if its chain goes on in `handed-on`.
  */
@@ -41,11 +47,15 @@ function losingPushes(factory: BackendFactory): BackendFactory {
 }
 
 /** `overrides` are options for the default connection. */
-export function connectionsOfEnvironment(overrides: object): { default: BackendFactory } {
+export function connectionsOfEnvironment(overrides: object = {}): { default: BackendFactory } {
   const given = JSON.parse(String(process.env['APP_CONNECTIONS'])) as Connections;
   return Object.fromEntries(
     Object.entries(given).map(([name, [backend, options]]) => {
-      const factory = FACTORIES[backend]({ ...options, ...(name === 'default' && overrides) });
+      const lease = isCrashing() && backend !== 'rabbitmq' && SHORT_LEASE;
+      const factory = FACTORIES[backend]({
+        ...options,
+        ...(name === 'default' && { ...lease, ...overrides }),
+      });
       return [name, isCrashing() ? losingPushes(factory) : factory];
     }),
   ) as { default: BackendFactory };

@@ -9,7 +9,7 @@ import {
 import { connectionsOfEnvironment } from './connections.js';
 
 async function withBackend<T>(use: (backend: QueueBackend, client: QueueClient) => Promise<T>): Promise<T> {
-  const connections = connectionsOfEnvironment({});
+  const connections = connectionsOfEnvironment();
   let backend!: QueueBackend;
   const capturing: BackendFactory = async (context) => (backend = await connections.default(context));
   const client = await connectQueue({ ...connections, default: capturing });

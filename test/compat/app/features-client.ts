@@ -18,9 +18,9 @@ import { committed } from './committed.js';
 import {
   type Behaviour,
   featuresModule,
-  hasShortLease,
+  isInterrupted,
   hasSteps,
-  ShortLease,
+  InterruptedStep,
   Step,
 } from './features.module.js';
 import { PAYLOAD } from './payload.js';
@@ -41,7 +41,7 @@ type Callbacks = Partial<Record<'onSuccess' | 'onFailure' | 'onFinish', Spec>>;
 type Options = Pick<BatchOptions, 'name' | 'open' | 'deadlineSeconds'>;
 
 function entry({ label, behaviour = 'succeed', ...options }: Spec) {
-  const job = new (hasShortLease(options.queue) ? ShortLease : Step)(
+  const job = new (isInterrupted(options.queue) ? InterruptedStep : Step)(
     label,
     behaviour,
     PAYLOAD.date,

@@ -77,11 +77,11 @@ export class Step {
   }
 }
 
-export const hasShortLease = (queue: string): boolean => queue === 'crashing' || queue === 'handed-on';
+export const isInterrupted = (queue: string): boolean => queue === 'crashing' || queue === 'handed-on';
 
-/** A job for the worker that is killed. Its short lease lets the next worker take over. */
-@Job({ maxAttempts: 100, backoff: 0, leaseSeconds: 3 })
-export class ShortLease {
+/** A job for the worker that is killed. The next worker takes it over without a backoff. */
+@Job({ maxAttempts: 100, backoff: 0 })
+export class InterruptedStep {
   constructor(
     readonly label: string,
     readonly behaviour: Behaviour,
@@ -110,15 +110,15 @@ export const hasSteps = (): boolean => process.env['APP_HAS_STEPS'] !== undefine
 
 /** Version 0.2.0 cannot load these files. */
 async function laterProviders(): Promise<Provider[]> {
-  const { Workflow, ShortLeaseWorkflow } = await import('./workflow.js');
+  const { Workflow, InterruptedWorkflow } = await import('./workflow.js');
   const { BullMq } = await import('./bullmq.js');
-  return [...provideJobs(Workflow, ShortLeaseWorkflow), BullMq];
+  return [...provideJobs(Workflow, InterruptedWorkflow), BullMq];
 }
 
 /** Only the healthy workers of the writer declare it. */
 function deletedSchedule(): Provider[] {
   if (process.env['APP_HAS_DELETED_SCHEDULE'] === undefined) return [];
-  const job = () => new ShortLease('deleted schedule', 'succeed', PAYLOAD.date, PAYLOAD.data);
+  const job = () => new InterruptedStep('deleted schedule', 'succeed', PAYLOAD.date, PAYLOAD.data);
   return provideSchedules({
     name: 'deleted',
     everySeconds: 1,
@@ -141,7 +141,7 @@ export async function featuresModule(): Promise<Type> {
   });
   @Module({
     imports: [KinetisQueueModule.forRoot({ connections })],
-    providers: [...provideJobs(Step, ShortLease), ...declared, ...deletedSchedule(), ...later],
+    providers: [...provideJobs(Step, InterruptedStep), ...declared, ...deletedSchedule(), ...later],
   })
   class FeaturesModule {}
   return FeaturesModule;

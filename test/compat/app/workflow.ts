@@ -2,7 +2,7 @@
 import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { report } from './channel.js';
 import { isCrashing } from './connections.js';
-import { type Behaviour, hasShortLease, isFixed, Step } from './features.module.js';
+import { type Behaviour, isInterrupted, isFixed, Step } from './features.module.js';
 import { EXACT_VALUE, PAYLOAD, SECRET_VALUE } from './payload.js';
 
 /** All succeed in a worker that is fixed. Only `throw` is retried. `fail-then-hang` hangs in the worker that is killed. */
@@ -45,11 +45,11 @@ export class Workflow {
 }
 
 /** A job for the worker that is killed. */
-@Job({ steps: true, maxAttempts: 100, backoff: 0, leaseSeconds: 3, args: ['plan', 'date', 'data'] })
-export class ShortLeaseWorkflow extends Workflow {}
+@Job({ steps: true, maxAttempts: 100, backoff: 0, args: ['plan', 'date', 'data'] })
+export class InterruptedWorkflow extends Workflow {}
 
 export function workflowOf(queue: string, plan: readonly Planned[]): Workflow {
-  return new (hasShortLease(queue) ? ShortLeaseWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
+  return new (isInterrupted(queue) ? InterruptedWorkflow : Workflow)(plan, PAYLOAD.date, PAYLOAD.data);
 }
 
 /** The jobs whose step with `losesUndo` has run in this process. */

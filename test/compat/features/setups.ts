@@ -48,7 +48,7 @@ export interface Setup {
  */
 const TIMEOUT_MS = 60_000;
 
-/** No lease expires unless its job has a shorter one. */
+/** No lease expires, except those of the worker that is killed. */
 function connectionOf(env: Environment, options: object): Connections[string] {
   if (env['QUEUE_CONNECTION'] === 'rabbitmq') {
     const timeouts = { connectTimeoutMs: TIMEOUT_MS, confirmTimeoutMs: TIMEOUT_MS };
