@@ -8,16 +8,16 @@ import {
 import { within } from '../internal/deadline.js';
 import { errorText, type SafeError, safeError } from '../queue/index.js';
 
-/** The dashboard polls every few seconds, so a repeated error is logged at most this often. */
+/** Bull Board polls every few seconds, so a repeated error is logged at most this often. */
 const LOG_INTERVAL_MS = 60_000;
-/** The messages of these errors never contain a host or a password, so the dashboard may show them. */
+/** The messages of these errors never contain a host or a password, so Bull Board may show them. */
 const SAFE_ERRORS = [
   QueueNotAdministrableException,
   QueueNotClearableException,
   InvalidQueueArgumentException,
 ];
 
-/** An error for the user of the dashboard. Bull Board sends its `statusCode` and `message` to the browser. */
+/** An error for the user of Bull Board. Bull Board sends its `statusCode` and `message` to the browser. */
 export class BoardError extends Error {
   override readonly name = 'BoardError';
   readonly code = 'QUEUE_BOARD_REFUSED';
@@ -30,7 +30,7 @@ export class BoardError extends Error {
   }
 }
 
-/** Limits the time of the dashboard's requests to one server, logs their errors, and keeps secrets out of the browser. */
+/** Limits the time of Bull Board's requests to one server, logs their errors, and keeps secrets out of the browser. */
 export class BoardGuard {
   /** Why the server could not be read. */
   readError: SafeError | null = null;

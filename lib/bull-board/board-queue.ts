@@ -17,7 +17,7 @@ const GONE = 'The job no longer exists. It has run, or someone else has retried 
 export type StoredJob = BrowsedJob | (FailedJob & { readonly state: 'failed' });
 
 /**
- * Reads and changes one queue for the dashboard. Actions throw `BoardError`. `counts()` and `list()` set the guard's `readError`
+ * Reads and changes one queue for Bull Board. Actions throw `BoardError`. `counts()` and `list()` set the guard's `readError`
  * instead of throwing, because one unavailable backend would otherwise hide the queues of all the others.
  */
 export class BoardQueue {

@@ -10,7 +10,7 @@ import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 
 /** Bull Board lists schedules without pages, so later ones are not shown. */
 const MAX_SCHEDULES = 1_000;
-/** The dashboard asks for the number of schedules at every refresh, but that needs the whole list. */
+/** Bull Board asks for the number of schedules at every refresh, but that needs the whole list. */
 const SCHEDULES_CACHE_MS = 30_000;
 
 /** The schedules of one connection. All of its queues share one request. */

@@ -61,7 +61,7 @@ export const BOARD_OPTIONS = strictOptions({
 
 /**
  * Returns the `queues` for `createBullBoard()`: the queues of all registered jobs, outboxes, and those in the `queues` option. No
- * backend is read until the dashboard is opened. `@Sensitive()` arguments are redacted, and so are all arguments of a job
+ * backend is read until Bull Board is opened. `@Sensitive()` arguments are redacted, and so are all arguments of a job
  * whose class is not registered.
  *
  * Throws `InvalidQueueArgumentException` for an unknown connection or an invalid option.

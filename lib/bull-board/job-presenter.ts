@@ -159,7 +159,7 @@ export class JobPresenter {
     const failedReason = truncateText(`${error}: ${message}`, this.#maxTextLength);
     const shownStack =
       stack === null ? failedReason : truncateText(stack, this.#maxTextLength * STACK_FACTOR);
-    // Bull Board shows the last entry first. The time is not passed as `finishedOn`, because the dashboard would then
+    // Bull Board shows the last entry first. The time is not passed as `finishedOn`, because Bull Board would then
     // show the duration of the last attempt, which is not stored.
     return { failedReason, stacktrace: [shownStack, `Failed at ${failedAt.toISOString()} (${cause})`] };
   }

@@ -47,7 +47,7 @@ export class QueueBoardAdapter extends BaseAdapter {
   #lastRetry: Promise<void> = Promise.resolve();
 
   constructor(queue: BoardQueue, state: BoardState | null, presenter: JobPresenter, readOnly: boolean) {
-    // For the type "bull", the dashboard offers fewer features and does not look for flows.
+    // For the type "bull", Bull Board offers fewer features and does not look for flows.
     super('bull', {
       readOnlyMode: readOnly || (state === null && !Object.values(ACTIONS).some((can) => can(queue.backend))),
       allowRetries: keepsFailedJobs(queue.backend),
@@ -146,14 +146,12 @@ export class QueueBoardAdapter extends BaseAdapter {
   override removeJobScheduler = async (name: string) => (await this.#state?.removeSchedule(name)) ?? false;
 
   // Bull Board requires these methods, but the queue has no such features.
-  override addJob = rejectWith('The dashboard cannot add jobs. Push the job in code, or retry a failed job.');
-  override obliterate = rejectWith(
-    'The dashboard cannot delete a queue. Empty it, and clean its failed jobs.',
+  override addJob = rejectWith('Bull Board cannot add jobs. Push the job in code, or retry a failed job.');
+  override obliterate = rejectWith('Bull Board cannot delete a queue. Empty it, and clean its failed jobs.');
+  override getMetrics = rejectWith(
+    'Bull Board has no metrics for this queue. Use @kinetis/nestjs-queue/opentelemetry.',
   );
-  override getMetrics = rejectWith('The dashboard has no metrics. Use @kinetis/nestjs-queue/opentelemetry.');
-  override setGlobalConcurrency = rejectWith(
-    'The dashboard cannot change limits. See docs/guides/limits.md.',
-  );
+  override setGlobalConcurrency = rejectWith('Bull Board cannot change limits. See docs/guides/limits.md.');
   override getRedisInfo = async () => null;
   override getJobLogs = async () => [];
   override updateJobScheduler = async () => 'not-found' as const;
@@ -186,7 +184,7 @@ export class QueueBoardAdapter extends BaseAdapter {
         promote: () => this.#queue.promote(job.id),
         // Without this method, Bull Board would report success. It also holds only redacted and truncated arguments.
         updateData: rejectWith(
-          'The dashboard cannot change the arguments of a job. Remove the job and push a new one.',
+          'Bull Board cannot change the arguments of a job. Remove the job and push a new one.',
         ),
       };
     });

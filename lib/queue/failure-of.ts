@@ -1,5 +1,5 @@
 import { inspect, types } from 'node:util';
-import { type Failure, type FailureCause, QueueServerException } from '../contract/index.js';
+import { type Failure, type FailureCause, QueueServerException, ServerRefused } from '../contract/index.js';
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { CAUSE } from '../internal/format.js';
 import { REDACTED } from '../jobs/index.js';
@@ -293,7 +293,7 @@ export interface SafeError {
 const MESSAGES: Readonly<Record<string, string>> = {
   QUEUE_CONNECTION_FAILED: 'The backend could not be reached, or it rejected the login.',
   QUEUE_OUTCOME_UNKNOWN: 'The connection to the backend was lost before it responded.',
-  QUEUE_SERVER_REFUSED: 'The backend is temporarily rejecting requests.',
+  QUEUE_SERVER_REFUSED: 'The backend rejected the request. Check the logs.',
   SCHEMA_OUTDATED: 'The queue tables are missing or out of date. Run the migrations.',
 };
 
@@ -302,6 +302,11 @@ export function safeError(error: unknown): SafeError {
   if (error instanceof DeadlineExceeded)
     return { error: 'TIMEOUT', message: `The backend did not respond within ${error.timeoutMs} ms.` };
   const name = safeNameOf(error);
+  if (error instanceof ServerRefused && error.isForbidden === true)
+    return {
+      error: name,
+      message: "The backend's user lacks a permission. `npx kinetis-queue doctor` names it.",
+    };
   return { error: name, message: MESSAGES[name] ?? 'The request to the backend failed. Check the logs.' };
 }
 

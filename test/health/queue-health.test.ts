@@ -12,6 +12,7 @@ import {
   type QueueBackend,
   type QueueCounts,
   SchemaOutdatedException,
+  ServerRefused,
 } from '../../lib/contract/index.js';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
 import { createConnection } from '../../lib/module/features.js';
@@ -92,6 +93,17 @@ test('an unreachable backend is down, with its code and without the message of i
     });
   }
   expect(JSON.stringify(answers)).not.toContain(SECRET);
+});
+
+test('a missing permission is told apart from other rejections', async () => {
+  const messageOf = async (isForbidden) => {
+    failWith(Object.assign(new ServerRefused(SECRET), { isForbidden }));
+    const { queue } = await health.connectionCheck('queue');
+    expect(queue).toMatchObject({ status: 'down', error: 'QUEUE_SERVER_REFUSED' });
+    expect(queue['message']).not.toContain(SECRET);
+    return queue['message'];
+  };
+  expect(await messageOf(true)).not.toBe(await messageOf(false));
 });
 
 test('an outdated schema is down and says what to do', async () => {

@@ -100,9 +100,9 @@ async function checkGroupGrants(
   const missing = await missingOf(client, GROUP_PERMISSIONS);
   const hasLimits = Object.keys(limits).length > 0;
   if (missing.length === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
-  const message = `missing permissions for limits and groups: ${listPermissions(missing, dialect.tables.prefix)}`;
-  if (!hasLimits) return [ok('grants', `${message}; jobs without a group do not need them`)];
-  return [warning('grants', message, GRANT)];
+  const list = listPermissions(missing, dialect.tables.prefix);
+  if (hasLimits) return [warning('grants', `missing permissions for limits and groups: ${list}`, GRANT)];
+  return [ok('grants', `no limits are configured; before you use limits or groups, grant ${list}`)];
 }
 
 async function checkStateGrants(client: SqlClient, dialect: SqlDialect): Promise<Finding> {
