@@ -39,7 +39,15 @@ import {
   queueAndHashOf,
   type SentJob,
 } from './key-record.js';
-import { type Contenders, type Holder, isBeingRetried, standingOf } from './ownership.js';
+import {
+  type Contenders,
+  type Holder,
+  isBeingRetried,
+  isRunning,
+  ownerOf,
+  pushTimeOf,
+  standingOf,
+} from './ownership.js';
 
 /** Reads a record, perhaps during a transaction or from a cache. */
 export type Read = <Value>(records: Records<Value>, id: string) => Promise<RecordView<Value>>;
@@ -169,6 +177,27 @@ export class Holders {
   /** Like `inRecord()`, without the next job. */
   async amongSent(sent: readonly SentJob[], read = READ): Promise<Holder[]> {
     return (await this.inRecord({ next: null, sent }, read)).sent;
+  }
+
+  /**
+   * Returns the next or placed job that waits to run, if a job that was pushed at this time is its duplicate. A replacement that
+   * committed late does not count, because it runs after later pushes.
+   */
+  async ownerBefore(state: KeyRecord, pushedAt: number): Promise<Holder | null> {
+    const { next, sent } = await this.inRecord(state);
+    const mayOwn = (holder: Holder) => !isRunning(holder) && holder.id !== state.replacement?.late?.id;
+    const placed = sent.filter(
+      (each) => mayOwn(each) && this.wasPlaced(each.status?.value) && pushTimeOf(each) <= pushedAt,
+    );
+    const waiting = next !== null && mayOwn(next) && this.#goesFirst(state.next, pushedAt) ? next : null;
+    return ownerOf({ next: waiting, sent: placed }, 'join');
+  }
+
+  /** A replacement would remove an earlier job too, so for it the clocks of the producers do not matter. */
+  #goesFirst(next: NextJob | null, pushedAt: number): boolean {
+    if (next === null || this.#hasPassed(expiryOf(next.template, this.#connection.backend.capabilities)))
+      return false;
+    return next.replaces || Date.parse(next.template.body.pushedAt) <= pushedAt;
   }
 
   async contenders(key: string, state: KeyRecord | null, read = READ): Promise<Required<Contenders>> {

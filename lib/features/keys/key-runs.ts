@@ -24,6 +24,7 @@ import {
   hasNext,
   jobIdOf,
   keyGroupOf,
+  type KeyRecord,
   keyRecordIdOf,
   type KeyView,
   nextStateOf,
@@ -31,7 +32,7 @@ import {
   type SentJob,
   withEnd,
 } from './key-record.js';
-import { isRunning, ownerOf, replaces } from './ownership.js';
+import { isRunning, needsStateStore, ownerOf, replaces } from './ownership.js';
 import { isPlacedMessage } from './placing.js';
 
 /** The key's record before and after the run. */
@@ -169,6 +170,7 @@ export class KeyRuns implements Feature {
       (await this.#ifPostponed(job, sent, view.now)) ??
       // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
       (await this.#ifHeldInRecord(job, sent, { waitsForParked: job.header.uniqueKey !== null })) ??
+      (await this.#ifDuplicate(job, key, view.value)) ??
       this.#ifHeldInBackend(job, key)
     );
   }
@@ -204,6 +206,23 @@ export class KeyRuns implements Feature {
     const rival = owner ?? others.find(isRunning);
     if (rival?.status) return this.#outages.yieldTo(rival.status, 'unique key', Math.max(place, 0));
     return undefined;
+  }
+
+  /**
+   * A push that could not read a separate store takes the key in the backend, although an older job has it in the record. That
+   * job would run afterwards. It cannot go first while this job has the key, so this job is dropped as its push would have been.
+   */
+  async #ifDuplicate(job: QueuedJob, key: string, state: KeyRecord): Promise<Verdict | undefined> {
+    const { connection, holders, nextJobs } = this.#parts;
+    if (connection.isOwnStateStore || job.header.uniqueKey === null || needsStateStore(job.body))
+      return undefined;
+    const owner = await holders.ownerBefore(state, Number(job.pushedAt));
+    if (owner === null) return undefined;
+    nextJobs.blocked.add(key);
+    const error = new JobCancelledException(
+      `Job ${job.class} (${job.id}) was dropped, because the earlier job ${owner.id} has its unique key.`,
+    );
+    return { action: 'discard', error };
   }
 
   /** A placed job and a retry of a job with steps do not take the key in the backend, so they can tie with a push. */

@@ -49,6 +49,7 @@ import {
   type Holder,
   isContested,
   type KeyRule,
+  needsStateStore,
   ownerOf,
   standingOf,
 } from './ownership.js';
@@ -171,15 +172,25 @@ export class KeyedPush {
     try {
       views = await Promise.all(entries.map((entry) => this.#recordOf(entry)));
     } catch (error) {
-      // A job without a status is accepted while a separate store is down. Its worker asks again.
-      const needsStore =
-        this.#rule !== undefined ||
-        this.#options.recordsOf !== undefined ||
-        this.#parts.connection.isOwnStateStore;
-      if (isNotSetUp(error) || (!needsStore && error instanceof QueueServerException)) return;
-      throw error;
+      if (!isNotSetUp(error)) this.#continueWithoutRecords(entries, error);
+      return;
     }
     await this.#inTurns(entries, (entry, index) => this.#askRecord(entry, views[index] as KeyWithIntents));
+  }
+
+  /**
+   * A job without a status is accepted while a separate store is down, and its worker asks again. The other jobs are refused.
+   * An application's call fails as a whole, but a relay must still store the rest of its jobs.
+   */
+  #continueWithoutRecords(entries: readonly KeyedEntry[], error: unknown): void {
+    const refused = entries.filter(({ job }) => needsStateStore(JSON.parse(job.body) as JobBody));
+    const failsCall =
+      this.#rule !== undefined ||
+      this.#options.recordsOf !== undefined ||
+      this.#parts.connection.isOwnStateStore ||
+      (this.#isInTransaction && refused.length > 0);
+    if (failsCall || !(error instanceof QueueServerException)) throw error;
+    for (const entry of refused) entry.outcome = failedWrite(error);
   }
 
   /**

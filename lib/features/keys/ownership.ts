@@ -1,6 +1,6 @@
 // Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
 import { jobIn, type OnDuplicate } from '../../queue/index.js';
-import type { StoredJob } from '../../contract/index.js';
+import type { JobBody, StoredJob } from '../../contract/index.js';
 import type { Hold } from '../../state/index.js';
 import {
   claimLeftMs,
@@ -113,6 +113,14 @@ export function ownerOf({ next, queued, sent = [] }: Contenders, policy: OnDupli
  */
 export function awaitsRetry({ sent = [] }: Contenders, policy: OnDuplicate): boolean {
   return policy !== 'replace' && sent.some((each) => each.isBeingRetried);
+}
+
+/**
+ * Whether the push of a job must read its key's record. Any other job is accepted while a separate store is down, because its
+ * worker can still drop it as a duplicate: nobody waits for its outcome.
+ */
+export function needsStateStore({ track, batch }: JobBody): boolean {
+  return track !== undefined || batch !== undefined;
 }
 
 /** Returns the job for `find()`. If the next job waits for a live holder, signals must still reach that holder. */

@@ -29,6 +29,7 @@ export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean
     !ledger.isBroker || job.tags.has('purged') || job.key || own.event.options?.overlap || job.mayHaveSteps;
   if (ledger.had(job, isClearable ? /^(cancel|clear|remove)/ : /^(cancel|remove)/, own.at, time)) return true;
   if (mayMissOwner(ledger, job) && ledger.pushesOf(job.key).some(({ replaces }) => replaces)) return true;
+  if (isDroppedLate(ledger, job)) return true;
   // A retry of only its undos cancels a failed job.
   if (job.tags.has('undo-failed') && ledger.had(job, /^retry/, own.at, time)) return true;
   // A batch that could not be stored cancels itself.
@@ -54,6 +55,20 @@ export function mayMissOwner(ledger: Ledger, { key, push, plan, tags }: Job) {
     ledger.wasHeldUp(push.process, push.at, push.endedAt, 1) &&
     ledger.jobs.some(isOutside)
   );
+}
+
+/** Exception: with a separate store, a worker drops an untracked duplicate of an older job that is still open. */
+function isDroppedLate(ledger: Ledger, job: Job) {
+  if (ledger.settings.profile !== 'separate-store' || !job.key || job.hasStatus || job.isMember) return false;
+  const overlaps = ({ push }: Job) => push.endedAt >= job.push.at;
+  const isOwner = (other: Job) =>
+    other !== job &&
+    other.key === job.key &&
+    other.hasStatus &&
+    other.push.at <= job.push.endedAt &&
+    (mayMissOwner(ledger, job) || overlaps(other)) &&
+    isOpen(other.stateAt(job.deliveries.at(-1).at) ?? 'waiting');
+  return job.deliveries.length > 0 && ledger.jobs.some(isOwner);
 }
 
 export function* jobsEnd(ledger: Ledger) {

@@ -33,9 +33,7 @@ export function* keysHaveOneOwner(ledger: Ledger) {
         !ledger.isAbandoned(earlier, at)
       )
         yield broken`overlap: ${job} starts while ${other} runs.`;
-      // Exception: a push that cannot read a separate state store can overtake a job that waits there.
-      const mayBeOvertaken = mayMissOwner(ledger, other) && other.storedAt < job.storedAt;
-      if (job.push.endedAt < other.push.at && !isRetried(job) && !mayBeOvertaken)
+      if (job.push.endedAt < other.push.at && !isRetried(job))
         yield broken`older-after-newer: ${job} runs after the newer ${other}.`;
     }
     if (run.type === 'undo' || isRetried(job) || ledger.isDisturbed(job)) continue;
