@@ -105,7 +105,7 @@ export class Attempts implements Feature, DeliveryScopes {
     // The reserves of an idle worker show whether there is a rate to read.
     const isIdle = !this.isBusy && !this.owner.isPaused();
     const hasNoRate =
-      isIdle && hasGroups(backend) && backend.limitControls?.().mayBeOverridden?.(queue) === false;
+      isIdle && hasGroups(backend) && backend.limitControls?.().lastOverride?.(queue) === null;
     if (!hasNoRate || rate.global) await rate.readGlobal().catch(ignoreOutage);
     if (performance.now() >= this.#successorsAt) {
       this.#successorsAt = performance.now() + SUCCESSORS_MS;
@@ -158,6 +158,11 @@ export class Attempts implements Feature, DeliveryScopes {
       this.options.hold(OUTAGE_WAIT_MS);
       return requeue(error);
     }
+  }
+
+  startMarginMs(): number {
+    const { limiter } = this.owner.opts;
+    return limiter ? this.binding.rate.startMarginMs(limiter) : Infinity;
   }
 
   open(definition: JobDefinition | null, view: JobDelivery): DeliveryScope {

@@ -1,4 +1,4 @@
-import { parseArgument } from '../contract/index.js';
+import { parseArgument, rateMarginMs } from '../contract/index.js';
 import type { Limits } from '../features/limits/index.js';
 import { finite } from '../internal/options.js';
 import type { Records } from '../state/index.js';
@@ -17,6 +17,8 @@ export class RateWindow {
   global: RateLimiterOptions | null = null;
   /** Resolves when the latest start under the global rate has been counted. */
   counting: Promise<unknown> | undefined;
+  /** The earliest `performance.now()` time at which the window of the latest count may end. */
+  #endsAt = 0;
 
   constructor(
     private readonly limits: Limits,
@@ -39,6 +41,12 @@ export class RateWindow {
     return waitMs;
   }
 
+  /** Returns how long the start that was just taken may be delayed. It must stay in the window that has counted it. */
+  startMarginMs({ duration }: RateLimiterOptions): number {
+    const leftMs = Math.max(this.#endsAt - performance.now(), 0);
+    return Math.min(rateMarginMs(duration / 1_000), leftMs);
+  }
+
   /** Returns how long the window lasts if it has `max` starts, as `getRateLimitTtl()` does. */
   async leftMs(max = 0): Promise<number> {
     const { value, now } = await this.records.read('');
@@ -52,10 +60,12 @@ export class RateWindow {
   }
 
   async #count({ max, duration }: RateLimiterOptions): Promise<number> {
+    const requestedAt = performance.now();
     let waitMs = 0;
     await this.records.update('', (window, { now }) => {
       const { starts, until } =
         window && window.until > now ? window : { starts: 0, until: now + Math.ceil(duration) };
+      this.#endsAt = requestedAt + until - now;
       waitMs = starts < max ? 0 : until - now;
       return waitMs > 0 ? undefined : { starts: starts + 1, until };
     });

@@ -375,11 +375,11 @@ export interface LimitStatus {
  */
 export interface LimitControls {
   /**
-   * Returns false if the last reserve of this connection found no override of the queue's limits. It sends no request.
+   * Returns the override that the last reserve of this connection found for the queue, or null. It sends no request.
    *
    * @internal
    */
-  mayBeOverridden?(queue: string): boolean;
+  lastOverride?(queue: string): Override | null;
   /** Atomically merges the fields into the queue's override, or removes the override if it gets null. */
   override(queue: string, override: Override | null): Promise<void>;
   /** Reserves nothing from the group until `resumeGroup()`, even if the group is empty in between. */

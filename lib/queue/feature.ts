@@ -84,6 +84,11 @@ export interface Feature {
    * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
    */
   beforeRun?(delivery: HeldDelivery): Awaitable<Verdict | undefined>;
+  /**
+   * Returns how much later the job may start without exceeding a rate that has already counted it, or `Infinity` if there is
+   * none. It is called after the feature's `beforeRun`, and only for a job that the worker is about to delay.
+   */
+  startMarginMs?(delivery: HeldDelivery): number;
   /** These four answer the methods of `JobDelivery`. The first feature that has the hook is called. */
   onProgress?(delivery: HeldDelivery, value: unknown): Promise<void> | undefined;
   onLog?(delivery: HeldDelivery, line: string): void;

@@ -107,7 +107,7 @@ export class QueueWorker {
     });
     this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#unstarted()), log);
     const unstarted = (): readonly Delivery[] => this.#unstarted();
-    this.#alone = new RunAlone(dependencies, {
+    this.#alone = new RunAlone(registry, {
       options,
       log,
       capabilities: backend.capabilities,
@@ -352,7 +352,7 @@ export class QueueWorker {
     };
     this.#waiting = waiting;
     this.#fetchLoop = new FetchLoop(context, this.#log);
-    this.#alone.join(this.#stopped.signal);
+    this.#alone.join(this.#stopped.signal, features);
     const result = await this.#fetchLoop.run(() => features.forEach(this.#startTasks));
     this.#stopping.abort();
     // Handlers that ignored their timeout may never end.

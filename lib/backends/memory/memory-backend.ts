@@ -232,6 +232,7 @@ export class MemoryBackend
         read: async (queue) => this.#queue(queue).interventions(this.#clock.now()),
         queues: async () => [...this.#queues.keys()].sort(),
       },
+      lastOverride: (queue) => this.#queues.get(queue)?.currentOverride ?? null,
       override: async (queue, override) =>
         this.#notifying(this.#queue(queue).override(override, this.#clock.now())),
       pauseGroup: async (queue, group) => this.#queue(queue).pauseUntil(group, Infinity, this.#clock.now()),

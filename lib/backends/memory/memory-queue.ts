@@ -59,6 +59,10 @@ export class MemoryQueue {
     return this.#size === 0;
   }
 
+  get currentOverride(): Override | null {
+    return this.#override;
+  }
+
   get hasLimits(): boolean {
     return this.#settings !== undefined || this.#override !== null;
   }

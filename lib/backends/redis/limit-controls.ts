@@ -20,7 +20,7 @@ export function limitControls(
   reserves: Reserves,
 ): BuiltInLimitControls {
   return {
-    mayBeOverridden: (queue) => reserves.isOverridden(queue),
+    lastOverride: (queue) => reserves.lastOverride(queue),
     interventions: {
       read: (queue) =>
         translated('limitStatus()', readInterventions(keyspace, queue, limitsOf(settings.limits, queue))),

@@ -7,6 +7,8 @@ import {
   jobNameIn,
   leaseSecondsOf,
   limitsOf,
+  type Override,
+  parseOverride,
   type Refund,
   type ReserveClaim,
   type Settlement,
@@ -55,7 +57,7 @@ type ManyReply = [
   stoppedAt: number,
   outcomes: number[][],
   jobs: [number, ...Buffer[]][],
-  overridden: number[],
+  overrides: [index: number, json: Buffer][],
 ];
 
 /** Reserves jobs, from several queues in one request if the server allows it. A reserve carries the plain acks (ADR 0022). */
@@ -67,7 +69,8 @@ export class Reserves {
   readonly #waits: Waits;
   /** The queues in which a reserve has found groups or limits. They stay with the script that handles every queue. */
   readonly #limited = new Set<string>();
-  readonly #overridden = new Set<string>();
+  /** As JSON, by queue. */
+  readonly #overrides = new Map<string, string>();
   /** The queues for which this connection has proposed its limits. */
   readonly #proposed = new Set<string>();
   /** For the next reserve of each queue, by group. The group '' is the whole queue. */
@@ -92,7 +95,11 @@ export class Reserves {
 
   /** Whether the queue's limits had an override at its last reserve. */
   isOverridden(queue: string): boolean {
-    return this.#overridden.has(queue);
+    return this.#overrides.has(queue);
+  }
+
+  lastOverride(queue: string): Override | null {
+    return parseOverride(this.#overrides.get(queue) ?? null);
   }
 
   async reserve(
@@ -210,7 +217,7 @@ export class Reserves {
       throw error;
     }
     if (isLimited && chunks) [chunks.missing, chunks.maxTurns] = reply.pop() as unknown as [number, number];
-    this.#noteOverride(queue, isLimited && reply.pop() === 1);
+    this.#noteOverride(queue, isLimited ? (reply.pop() as Buffer[])[0] : undefined);
     const end = reply.length - acks.length;
     resolveAll(acks, reply.slice(end).map(outcomeOf));
     if (Number.isNaN(Number(reply[0]))) {
@@ -251,9 +258,11 @@ export class Reserves {
       // The error may concern only a later queue, as a missing permission does.
       return this.#reserveFrom(queues[0] as string, limit, items);
     }
-    const [waits, stoppedAt, outcomes, jobs, overridden] = reply;
-    for (const [index] of jobs) this.#noteOverride(queues[index - 1] as string, overridden.includes(index));
-    for (const index of overridden) this.#noteOverride(queues[index - 1] as string, true);
+    const [waits, stoppedAt, outcomes, jobs, overrides] = reply;
+    for (const [index] of jobs)
+      if (!overrides.some(([each]) => each === index))
+        this.#noteOverride(queues[index - 1] as string, undefined);
+    for (const [index, json] of overrides) this.#noteOverride(queues[index - 1] as string, json);
     carried.forEach(({ queue, acks }, index) => {
       if (outcomes[index]?.length === acks.length) resolveAll(acks, outcomes[index].map(outcomeOf));
       else this.#settleWithoutReserve(queue, acks, null);
@@ -268,9 +277,9 @@ export class Reserves {
   }
 
   /** When its override is gone, a queue tries the plain script again. */
-  #noteOverride(queue: string, hasOverride: boolean): void {
-    if (hasOverride) this.#overridden.add(queue);
-    else if (this.#overridden.delete(queue)) this.#limited.delete(queue);
+  #noteOverride(queue: string, json: Buffer | undefined): void {
+    if (json !== undefined) this.#overrides.set(queue, json.toString());
+    else if (this.#overrides.delete(queue)) this.#limited.delete(queue);
   }
 
   /** The other settlements of the queue are sent first, because they may requeue jobs. */

@@ -1,4 +1,5 @@
 import {
+  type GroupingBackend,
   hasGroups,
   interventionReaderOf,
   type Interventions,
@@ -9,6 +10,7 @@ import {
   LIMITS_OVERRIDE,
   LIMITS_RENEWAL_MS,
   limitsOf,
+  type LimitSettings,
   type LimitsOverride,
   type LimitStatus,
   mergeOverride,
@@ -18,7 +20,9 @@ import {
   type QueueBackend,
   QueueConfigurationException,
   QueueNotAdministrableException,
+  rateMarginMs,
   settingOf,
+  withOverride,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import {
@@ -179,32 +183,49 @@ function interventionsIn({ override, configured = null, pausedGroups = [] }: Lim
  * Renews a worker's limits and refunds the starts of jobs that it drops. It also applies the limits of a backend that cannot
  * do that itself. It must come first, because a job that waits is not running.
  */
-function sharedLimits(
+function sharedLimits(connection: QueueConnection, worker: WorkerContext): Feature {
+  const { backend, settings } = connection;
+  if (hasGroups(backend)) return limitsInBackend(backend, settings.limits, worker);
+  return Object.keys(settings.limits).length === 0 ? {} : limitsInStore(connection, worker);
+}
+
+function limitsInBackend(
+  backend: GroupingBackend,
+  limits: Readonly<Record<string, LimitSettings>>,
+  { options }: WorkerContext,
+): Feature {
+  const startMarginMs = ({ job: { queue } }: HeldDelivery): number => {
+    const override = backend.limitControls?.().lastOverride?.(queue) ?? null;
+    return marginMsOf(withOverride(limitsOf(limits, queue), override));
+  };
+  // Any queue may get a rate from an override.
+  if (Object.keys(limits).length === 0)
+    return { startMarginMs, afterRun: onDropped(({ job }) => backend.refundStart?.(job.handle)) };
+  const isLimited = (queue: string): boolean => limitsOf(limits, queue) !== undefined;
+  const refunded = new Set<string>();
+  const renew = async (queue: string): Promise<void> => {
+    refunded.delete(queue);
+    await backend.renewLimits?.(queue);
+  };
+  return {
+    startMarginMs,
+    periodicTask: (signal) => renewAll(options.queues.filter(isLimited), signal, renew),
+    afterRun: onDropped(({ job }) => {
+      if (isLimited(job.queue)) refunded.add(job.queue);
+      backend.refundStart?.(job.handle);
+    }),
+    beforeStop: async () =>
+      void (await endsWithin(LIMITS_RENEWAL_MS, Promise.allSettled([...refunded].map(renew)))),
+  };
+}
+
+function limitsInStore(
   connection: QueueConnection,
   { options, log, stopping, stopped }: WorkerContext,
 ): Feature {
   const { backend, settings } = connection;
-  // Any queue of a backend with groups may get a rate from an override.
-  if (Object.keys(settings.limits).length === 0)
-    return hasGroups(backend) ? { afterRun: onDropped(({ job }) => backend.refundStart?.(job.handle)) } : {};
-  const isLimited = (queue: string): boolean => limitsOf(settings.limits, queue) !== undefined;
-  const limited = (): string[] => options.queues.filter(isLimited);
-  if (hasGroups(backend)) {
-    const refunded = new Set<string>();
-    const renew = async (queue: string): Promise<void> => {
-      refunded.delete(queue);
-      await backend.renewLimits?.(queue);
-    };
-    return {
-      periodicTask: (signal) => renewAll(limited(), signal, renew),
-      afterRun: onDropped(({ job }) => {
-        if (isLimited(job.queue)) refunded.add(job.queue);
-        backend.refundStart?.(job.handle);
-      }),
-      beforeStop: async () =>
-        void (await endsWithin(LIMITS_RENEWAL_MS, Promise.allSettled([...refunded].map(renew)))),
-    };
-  }
+  const limited = (): string[] =>
+    options.queues.filter((queue) => limitsOf(settings.limits, queue) !== undefined);
   const stored = new StoredLimits(connection);
   const byQueue = new Map<string, QueuePermits>();
   return {
@@ -235,9 +256,15 @@ function sharedLimits(
       return permits;
     },
     beforeRun: (delivery) => byQueue.get(delivery.job.queue)?.start(delivery),
+    startMarginMs: ({ job }) => marginMsOf(byQueue.get(job.queue)?.limits),
     periodicTask: (signal) => renewAll(limited(), signal, (queue) => byQueue.get(queue)?.renew()),
     afterRun: onDropped((delivery) => byQueue.get(delivery.job.queue)?.refund(delivery)),
   };
+}
+
+function marginMsOf(limits: LimitSettings | undefined): number {
+  const rates = [limits?.rate, limits?.perGroup?.rate];
+  return Math.min(...rates.map((rate) => (rate ? rateMarginMs(rate.perSeconds) : Infinity)));
 }
 
 async function renewAll(

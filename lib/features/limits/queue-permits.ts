@@ -99,6 +99,11 @@ export class QueuePermits implements FetchLimit {
     });
   }
 
+  /** The limits that all workers apply, with their override. */
+  get limits(): LimitSettings {
+    return this.#limits;
+  }
+
   acquire(wanted: number): number | Promise<number> {
     const { waitingSlots } = this.#options;
     this.#fetching = 0;

@@ -5,7 +5,7 @@
 // - A job is a *suspect* if it was delivered so often that it may have caused the crashes of a job at risk. With a high
 //   `maxAttempts`, it need not be at risk itself. It never starts next to a job that is.
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
-import { type Capabilities, type LimitSettings, limitsOf, rateMarginMs } from '../../contract/index.js';
+import type { Capabilities } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
@@ -13,7 +13,6 @@ import type { Feature, HeldDelivery, Verdict } from '../../queue/index.js';
 import { requeue } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { WaitingArea } from '../fetch/waiting-area.js';
-import type { WorkerDependencies } from '../options.js';
 import type { WorkerLog } from '../report/log.js';
 import { attemptWithCrashes, usedAllowance } from './crash-limit.js';
 import { crashesUntilRisk, longestDrainMs, type Neighbour, requeueDelaySeconds, turnOf } from './turns.js';
@@ -72,13 +71,12 @@ const processes = new WeakMap<JobRegistry, SharedProcess>();
 export class RunAlone implements Feature {
   readonly #worker: Worker;
   readonly #process: SharedProcess;
-  readonly #limits: Readonly<Record<string, LimitSettings>>;
   readonly #crashesUntilRisk: number;
+  #features: readonly Feature[] = [];
 
   /** The workers of one application have the same registry, and make room for each other. */
-  constructor({ registry, connection }: WorkerDependencies, worker: Worker) {
+  constructor(registry: JobRegistry, worker: Worker) {
     this.#worker = worker;
-    this.#limits = connection.settings.limits;
     this.#process = processes.get(registry) ?? new SharedProcess();
     processes.set(registry, this.#process);
     // Making room must cost no attempt.
@@ -88,7 +86,8 @@ export class RunAlone implements Feature {
   }
 
   /** Call when the worker's fetch loop exists. */
-  join(stopped: AbortSignal): void {
+  join(stopped: AbortSignal, features: readonly Feature[]): void {
+    this.#features = features;
     stopped.addEventListener('abort', () => this.#leave());
     this.#process.workers.add(this);
     if (this.#process.turn !== null) void this.#worker.fetching()?.suspend(OTHER_RUNS_ALONE);
@@ -157,12 +156,9 @@ export class RunAlone implements Feature {
   }
 
   /** A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself. */
-  #waitAllowedByRateMs({ job }: Delivery): number {
-    const { rate, perGroup } = limitsOf(this.#limits, job.queue) ?? {};
-    const allowedMs = [rate, perGroup?.rate].map((each) =>
-      each ? rateMarginMs(each.perSeconds) / 3 : Infinity,
-    );
-    return Math.min(...allowedMs);
+  #waitAllowedByRateMs(delivery: Delivery): number {
+    const marginsMs = this.#features.map((each) => each.startMarginMs?.(delivery) ?? Infinity);
+    return Math.min(...marginsMs) / 3;
   }
 
   async #takeTurn(delivery: Delivery): Promise<Verdict | undefined> {

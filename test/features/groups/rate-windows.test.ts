@@ -1,5 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { acquirePermits, LIMITS, NO_PERMITS, parseArgument } from '../../../lib/contract/index.js';
+import {
+  acquirePermits,
+  LIMITS,
+  LIMITS_OVERRIDE,
+  NO_PERMITS,
+  parseArgument,
+} from '../../../lib/contract/index.js';
 import { StoredLimits } from '../../../lib/features/limits/stored-limits.js';
 import type { QueueLimits } from '../../../lib/index.js';
 import { sleep } from '../../../lib/internal/time.js';
@@ -25,10 +31,10 @@ const shortestMs = (starts: number[], max: number): number =>
 const jobsOf = (count: number, group?: string) =>
   range(count).map(() => ({ job: new LabelledJob('a'), group }));
 
-async function serversWith(limits: QueueLimits, groups: boolean): Promise<Servers> {
+async function serversWith(limits: QueueLimits | null, groups: boolean): Promise<Servers> {
   const servers = await memoryServers({
     clock: { now: () => Date.now() },
-    limits: groups ? { default: limits } : {},
+    limits: groups && limits ? { default: limits } : {},
   });
   Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, groups } });
   return servers;
@@ -88,13 +94,22 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
     },
   );
 
-  test.each(['queue', 'group', 'state store'])(
+  test.each([
+    ['queue', { rate: TEN }, null],
+    ['group', { perGroup: { rate: TEN } }, null],
+    ['state store', { rate: TEN }, null],
+    ['override', null, { rate: TEN }],
+    ['override of a slower rate', { rate: { max: 10, perSeconds: 60 } }, { rate: TEN }],
+    ['override of the group', null, { perGroup: { rate: TEN } }],
+    ['override in the state store', {}, { rate: TEN }],
+  ])(
     'of the %s holds when a new worker takes over the retries of another',
-    async (place) => {
-      const limits = place === 'group' ? { perGroup: { rate: TEN } } : { rate: TEN };
-      const servers = await serversWith(limits, place !== 'state store');
-      const [old, next] = range(2).map(() => new FeatureFixture(servers, { limits: { default: limits } }));
-      const jobs = jobsOf(30, place === 'group' ? 'a' : undefined);
+    async (place, configured, override) => {
+      const limits = configured ? { default: configured } : {};
+      const servers = await serversWith(configured, !place.endsWith('store'));
+      const [old, next] = range(2).map(() => new FeatureFixture(servers, { limits }));
+      if (override) await old.admin.setLimits('default', override);
+      const jobs = jobsOf(30, place.endsWith('group') ? 'a' : undefined);
       await old.queue.pushMany(jobs.map((each) => ({ ...each, maxAttempts: 5, backoff: [0, 10] })));
       let failures = 0;
       old.handler = () => {
@@ -115,28 +130,33 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
     },
   );
 
-  test('holds for a third attempt while the polls of another queue are slow', async () => {
-    const limits = { rate: { max: 1, perSeconds: 1 } };
-    const intercept: Interceptor = (name, call, [queues]) =>
-      name === 'reserve' && queues.includes('busy') ? sleep(500).then(call) : call();
-    const fixture = new FeatureFixture(await serversWith(limits, true), {
-      limits: { default: limits },
-      intercept,
-    });
-    const starts: number[] = [];
-    fixture.handler = ({ queue, attempts }) => {
-      if (queue === 'busy') return;
-      starts.push(performance.now());
-      if (attempts < 3) throw new Error('The provider is down.');
-      if (starts.length === 3) return fixture.queue.push(new LabelledJob('next'));
-    };
-    await fixture.queue.pushMany(jobsOf(200).map((each) => ({ ...each, queue: 'busy' })));
-    await fixture.queue.push(new LabelledJob('a'), { maxAttempts: 3 });
-    fixture.start();
-    fixture.start({ queues: ['busy'] });
-    await eventually('all starts', () => starts.length === 4).finally(() => fixture.stop());
-    expect(shortestMs(starts, 1)).toBeGreaterThan(1_000);
-  });
+  test.each(['queue', 'override'])(
+    'of the %s holds for a third attempt while the polls of another queue are slow',
+    async (place) => {
+      const rate = { max: 1, perSeconds: 1 };
+      const limits = place === 'queue' ? { rate } : {};
+      const intercept: Interceptor = (name, call, [queues]) =>
+        name === 'reserve' && queues.includes('busy') ? sleep(500).then(call) : call();
+      const fixture = new FeatureFixture(await serversWith(limits, true), {
+        limits: { default: limits },
+        intercept,
+      });
+      if (place === 'override') await fixture.admin.setLimits('default', { rate });
+      const starts: number[] = [];
+      fixture.handler = ({ queue, attempts }) => {
+        if (queue === 'busy') return;
+        starts.push(performance.now());
+        if (attempts < 3) throw new Error('The provider is down.');
+        if (starts.length === 3) return fixture.queue.push(new LabelledJob('next'));
+      };
+      await fixture.queue.pushMany(jobsOf(200).map((each) => ({ ...each, queue: 'busy' })));
+      await fixture.queue.push(new LabelledJob('a'), { maxAttempts: 3 });
+      fixture.start();
+      fixture.start({ queues: ['busy'] });
+      await eventually('all starts', () => starts.length === 4).finally(() => fixture.stop());
+      expect(shortestMs(starts, 1)).toBeGreaterThan(1_000);
+    },
+  );
 
   test.each([true, false])('can be set again as it is reported (groups: %s)', async (groups) => {
     const limits = { rate: TEN };
@@ -246,6 +266,24 @@ describeOnEachStore('a rate without a burst', (open, name) => {
       for (let round = 0; round < 2; round += 1) {
         expect(await backend.reserve(['default'], 10)).toHaveLength(1);
         await advance(2);
+      }
+    },
+  );
+
+  test.each([[['default']], [['other', 'default']]])(
+    'of an override is known after a reserve from %j',
+    async (queues) => {
+      const { backend } = await open({});
+      const controls = backend.limitControls();
+      const override = parseArgument('', LIMITS_OVERRIDE, { rate: TEN, perGroup: { rate: TEN } });
+      await new WorkerFixture(backend).queue.pushMany(jobsOf(2));
+      // On Redis, the script that claims tracked jobs reads the same reply.
+      const claim = { run: 'a', startedAt: Date.now(), claimMs: 1_000, worker: 'a' };
+      for (const each of [override, null]) {
+        await controls.override('default', each);
+        expect(await backend.reserve(queues, 1, { claim })).toHaveLength(1);
+        expect(controls.lastOverride('default')).toEqual(each);
+        expect(controls.lastOverride('other')).toBeNull();
       }
     },
   );

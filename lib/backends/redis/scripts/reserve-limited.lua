@@ -4,8 +4,8 @@
 -- `isFirst`, the connection's `limits` as JSON (or empty), the `refunds` by group and any `chunks`, then the tokens to
 -- acknowledge. Those come first, because they free permits.
 -- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start. One more value at the end
--- is 1 if the queue has an override, or else 0. With `chunks`, a pair follows: the number of jobs that the last turn still
--- wanted, and the number of turns that are left.
+-- is a list with the queue's override as JSON, if it has one. With `chunks`, a pair follows: the number of jobs that the last
+-- turn still wanted, and the number of turns that are left.
 -- @types-first
 -- @include locators-key, now, member, locate, ready, delivery, announcement, lease, groups, timers, override, stored-limits, limited, when-full
 run_when_full()
@@ -23,6 +23,7 @@ local limit = tonumber(ARGV[1])
 local next_start = lease_limited(limit, request.limits, answer, request, dealer)
 answer[1] = announce(#answer > 3 * limit, wait_of(next_start - now))
 for _, outcome in ipairs(outcomes) do answer[#answer + 1] = outcome end
-answer[#answer + 1] = override and 1 or 0
+-- state/parts/claims.lua would take a bare string for the start of another job.
+answer[#answer + 1] = { override or nil }
 if request.chunks then answer[#answer + 1] = { request.chunks.missing or 0, request.chunks.maxTurns } end
 return answer

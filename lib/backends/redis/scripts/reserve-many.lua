@@ -5,7 +5,7 @@
 -- as JSON strings by index (or empty). Then for each queue with acknowledgements: its index, their number, and the tokens.
 -- Result: the waits of parts/announcement.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
--- which has its index and three values for each job. The indexes of the served queues that have an override.
+-- which has its index and three values for each job. The index and the JSON of each served queue's override.
 -- @include packed, queue-keys, now, member, locate, ready, delivery, announcement, lease, when-full
 select_queue(1)
 run_when_full()
@@ -55,7 +55,7 @@ local function lease_from(index, jobs)
     local lease = use_limited().lease
     read_group_sizes()
     local next_start = lease(left, json, jobs)
-    if limited.override() then overridden[#overridden + 1] = index end
+    if limited.override() then overridden[#overridden + 1] = { index, limited.override() } end
     return next_start
   end
   if PAUSED_SIZE > 0 then return math.huge end

@@ -27,7 +27,7 @@ export function limitControls(
     notifications.notify(queue);
   };
   return {
-    mayBeOverridden: (queue) => groups.mayBeOverridden(queue),
+    lastOverride: (queue) => groups.lastOverride(queue),
     interventions: {
       read: (queue) => translated('limitStatus()', groups.interventions(queue)),
       queues: () => translated('queues()', groups.queuesWithInterventions()),

@@ -5,6 +5,7 @@ import {
   ChunkTurns,
   type LimitSettings,
   NO_LIMITS,
+  type Override,
   parseLimits,
   proposeLimits,
   type Refund,
@@ -57,7 +58,7 @@ export interface RoundResult {
   /** True if it has woken groups or made due jobs ready. */
   readonly hasCaughtUp?: boolean;
   /** This field and the next are absent if the round could not read the queue. */
-  readonly isOverridden?: boolean;
+  readonly override?: Override | null;
   /** It rises whenever any worker starts a job or wakes a group. */
   readonly lastTurn?: number;
 }
@@ -407,7 +408,7 @@ export class Round {
       wakeInMs: wakeAt - now - (performance.now() - this.#readAt),
       lastTurn: own.lastTurn,
       isPlain: this.#isPlain,
-      isOverridden: this.#snapshot.override !== null,
+      override: this.#snapshot.override,
     };
   }
 }

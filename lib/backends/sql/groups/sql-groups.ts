@@ -6,6 +6,7 @@ import {
   type JobBody,
   type LimitSettings,
   limitsOf,
+  type Override,
   type LimitStatus,
   type NewJob,
   NO_INTERVENTIONS,
@@ -78,13 +79,13 @@ export class SqlGroups {
 
   /** Whether a job may be waiting for one of this queue's reservations to end. */
   readonly limitsConcurrency = (queue: string): boolean => {
-    if (this.#watched.get(queue)?.isOverridden) return true;
+    if (this.lastOverride(queue)) return true;
     const limits = limitsOf(this.#limits, queue);
     return (limits?.concurrency ?? limits?.perGroup?.concurrency) !== undefined;
   };
 
-  mayBeOverridden(queue: string): boolean {
-    return this.#isWatched(queue);
+  lastOverride(queue: string): Override | null {
+    return this.#watched.get(queue)?.override ?? null;
   }
 
   /** Finds the rows that earlier workers left, so that they are removed even if their queue gets no grouped job again. */
@@ -195,8 +196,7 @@ export class SqlGroups {
 
   /** Returns false if the queue has no limits. */
   refundStart({ queue, start }: SqlReceipt): boolean {
-    if (start === undefined || !(limitsOf(this.#limits, queue) || this.#watched.get(queue)?.isOverridden))
-      return false;
+    if (start === undefined || !(limitsOf(this.#limits, queue) || this.lastOverride(queue))) return false;
     const watched = this.#watch(queue);
     for (const name of new Set([WHOLE_QUEUE, start.group]))
       watched.refunds.set(name, addRefund(watched.refunds.get(name), start.at));
@@ -330,7 +330,7 @@ export class SqlGroups {
     return watched.inLine(async () => {
       await settled();
       // The lock's holder takes what a limit allows. Only a surplus is worth a wait, and must go before later queues.
-      const hasLimits = limitsOf(this.#limits, queue) !== undefined || watched.isOverridden;
+      const hasLimits = limitsOf(this.#limits, queue) !== undefined || watched.override !== null;
       const waits = !request.isRepeated || watched.hasSurplus || !hasLimits;
       const readsFirst = !watched.expectsGroupedJobs;
       watched.beginReserve();
@@ -356,7 +356,7 @@ export class SqlGroups {
     const proposal: Proposal = {
       limits: limits === undefined ? null : JSON.stringify(limits),
       isFirst: !this.#proposed.has(queue),
-      isOverridden: watched.isOverridden,
+      isOverridden: watched.override !== null,
       refunds: watched.refunds,
     };
     // A round that fails may have been applied, so its refunds are not repeated.
@@ -375,7 +375,7 @@ export class SqlGroups {
         return (await table.tryLock(this.#idleMs, reserve)) ?? CONTENDED;
       });
       this.#proposed.add(queue);
-      watched.isOverridden = result.isOverridden ?? watched.isOverridden;
+      if (result.override !== undefined) watched.override = result.override;
       return result;
     } catch (error) {
       // Another worker has kept the lock for a second. This one goes on with its other queues.

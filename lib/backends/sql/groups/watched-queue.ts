@@ -1,4 +1,4 @@
-import type { Refund } from '../../../contract/index.js';
+import type { Override, Refund } from '../../../contract/index.js';
 import type { RoundResult } from './round.js';
 
 /**
@@ -15,8 +15,8 @@ const LONGEST_REST_MS = 1_000;
  * (ADR 0042). Times are on the clock of `performance.now()`.
  */
 export class WatchedQueue {
-  /** True if the last round found an override of the limits. */
-  isOverridden = false;
+  /** The override of the limits that the last round found. */
+  override: Override | null = null;
   /** For the next round, by the stored name of the group. */
   refunds = new Map<string, Refund>();
   /** When a waiting worker must reserve again. */
