@@ -86,7 +86,7 @@ export interface Feature {
   beforeRun?(delivery: HeldDelivery): Awaitable<Verdict | undefined>;
   /**
    * Returns how much later the job may start without exceeding a rate that has already counted it, or `Infinity` if there is
-   * none. It is called after the feature's `beforeRun`, and only for a job that the worker is about to delay.
+   * none. It is called only for a job whose start the worker delays.
    */
   startMarginMs?(delivery: HeldDelivery): number;
   /** These four answer the methods of `JobDelivery`. The first feature that has the hook is called. */

@@ -194,9 +194,9 @@ function limitsInBackend(
   limits: Readonly<Record<string, LimitSettings>>,
   { options }: WorkerContext,
 ): Feature {
-  const startMarginMs = ({ job: { queue } }: HeldDelivery): number => {
-    const override = backend.limitControls?.().lastOverride?.(queue) ?? null;
-    return marginMsOf(withOverride(limitsOf(limits, queue), override));
+  const startMarginMs = ({ job }: HeldDelivery): number => {
+    const override = backend.limitControls?.().lastOverride?.(job.queue) ?? null;
+    return marginMsOf(withOverride(limitsOf(limits, job.queue), override), job.body.group);
   };
   // Any queue may get a rate from an override.
   if (Object.keys(limits).length === 0)
@@ -256,14 +256,14 @@ function limitsInStore(
       return permits;
     },
     beforeRun: (delivery) => byQueue.get(delivery.job.queue)?.start(delivery),
-    startMarginMs: ({ job }) => marginMsOf(byQueue.get(job.queue)?.limits),
+    startMarginMs: ({ job }) => marginMsOf(byQueue.get(job.queue)?.limits, job.body.group),
     periodicTask: (signal) => renewAll(limited(), signal, (queue) => byQueue.get(queue)?.renew()),
     afterRun: onDropped((delivery) => byQueue.get(delivery.job.queue)?.refund(delivery)),
   };
 }
 
-function marginMsOf(limits: LimitSettings | undefined): number {
-  const rates = [limits?.rate, limits?.perGroup?.rate];
+function marginMsOf(limits: LimitSettings | undefined, group: string | undefined): number {
+  const rates = [limits?.rate, group === undefined ? undefined : limits?.perGroup?.rate];
   return Math.min(...rates.map((rate) => (rate ? rateMarginMs(rate.perSeconds) : Infinity)));
 }
 

@@ -72,7 +72,6 @@ export class RunAlone implements Feature {
   readonly #worker: Worker;
   readonly #process: SharedProcess;
   readonly #crashesUntilRisk: number;
-  #features: readonly Feature[] = [];
 
   /** The workers of one application have the same registry, and make room for each other. */
   constructor(registry: JobRegistry, worker: Worker) {
@@ -86,8 +85,7 @@ export class RunAlone implements Feature {
   }
 
   /** Call when the worker's fetch loop exists. */
-  join(stopped: AbortSignal, features: readonly Feature[]): void {
-    this.#features = features;
+  join(stopped: AbortSignal): void {
     stopped.addEventListener('abort', () => this.#leave());
     this.#process.workers.add(this);
     if (this.#process.turn !== null) void this.#worker.fetching()?.suspend(OTHER_RUNS_ALONE);
@@ -139,7 +137,8 @@ export class RunAlone implements Feature {
 
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
-    const allowedMs = this.#waitAllowedByRateMs(delivery);
+    // A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself.
+    const allowedMs = delivery.startMarginMs / 3;
     if (this.#process.pausesLeft > 0) {
       this.#process.pausesLeft -= 1;
       await beforeStart(delivery, sleep(Math.ceil(Math.random() * Math.min(JITTER.longestMs, allowedMs))));
@@ -153,12 +152,6 @@ export class RunAlone implements Feature {
     if (this.#process.turn !== null) return this.#makeRoom(delivery, this.#process.turn);
     if (!this.#holdsJobAtRisk(({ state }) => state !== 'settled' && state !== 'abandoned')) return undefined;
     return this.#requeue(delivery, OTHER_RUNS_ALONE);
-  }
-
-  /** A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself. */
-  #waitAllowedByRateMs(delivery: Delivery): number {
-    const marginsMs = this.#features.map((each) => each.startMarginMs?.(delivery) ?? Infinity);
-    return Math.min(...marginsMs) / 3;
   }
 
   async #takeTurn(delivery: Delivery): Promise<Verdict | undefined> {

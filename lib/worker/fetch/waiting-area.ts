@@ -22,6 +22,7 @@ const SLICE_MS = 10;
 const STOPPED = 'The worker stopped before the job started.';
 const WAITED_TOO_LONG = 'The job waited too long for a slot, and another worker may be idle.';
 const NO_CHILD = 'This worker has no idle process for the isolated job yet, so another worker may take it.';
+const LATE_FOR_RATE = 'The isolated job waited for a process, so its rate limit must count it again.';
 const REDELIVERED = 'The job was prefetched with other redelivered jobs, one of which may crash the worker.';
 
 interface Actions {
@@ -107,7 +108,7 @@ export class WaitingArea {
 
   /** The job that gets the next slot. */
   get next(): Delivery | undefined {
-    return this.#waiting.find(this.#hasRoom);
+    return this.#nextAt(performance.now());
   }
 
   all(): readonly Delivery[] {
@@ -145,19 +146,30 @@ export class WaitingArea {
   #startWhileFree(): void {
     while (this.#waiting.length > 0 && this.#slots.free > 0 && this.#afterClose !== 'requeue') {
       const now = performance.now();
-      const delivery = this.next;
+      const delivery = this.#nextAt(now);
       if (delivery === undefined) return;
       if (this.#afterClose === null && (this.#isPaused || !this.mayStart(delivery) || this.#mustYield(now)))
         return;
+      if (this.#requeueForRate(delivery, now)) continue;
       if (delivery === this.#waiting[0]) this.#waiting.shift();
       else this.#waiting.splice(this.#waiting.indexOf(delivery), 1);
       if (dropIfLost(delivery)) continue;
       delivery.takeSlot(now);
       this.#startedJobAt = now;
-      this.#isolated?.start(delivery);
+      this.#isolated?.start(delivery, now);
       if (this.#prefetches) this.prefetch.countStart(now);
       this.#actions.run(delivery);
     }
+  }
+
+  /** Returns whether the job has left, because it would exceed its rate if it started now. */
+  #requeueForRate(delivery: Delivery, now: number): boolean {
+    const isLeaving = this.#isolated?.yieldToRate(delivery, now);
+    if (isLeaving === undefined) return false;
+    const how = { delaySeconds: 0, refundsStart: true, isRoutine: true } as const;
+    for (const each of this.#remove(isLeaving))
+      void this.#requeue(each, LATE_FOR_RATE, how, 'release').then(() => this.#slots.wake());
+    return true;
   }
 
   /**
@@ -190,8 +202,12 @@ export class WaitingArea {
     return (job.attempts > 1 && this.#capabilities.countsCrashes) || (job.crashes ?? 0) > 0;
   }
 
-  readonly #hasRoom = (delivery: Delivery): boolean =>
-    this.#slots.roomFor(delivery.job.queue) > 0 && this.#isolated?.lacksChild(delivery) !== true;
+  #nextAt(now: number): Delivery | undefined {
+    for (const each of this.#waiting)
+      if (this.#slots.roomFor(each.job.queue) > 0 && this.#isolated?.lacksChild(each, now) !== true)
+        return each;
+    return undefined;
+  }
 
   #rankOf({ job }: Delivery): number {
     return this.#ranks.get(job.queue) ?? 0;

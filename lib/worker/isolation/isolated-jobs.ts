@@ -6,6 +6,7 @@ import { jobsOn, type WorkerOptions } from '../options.js';
 import type { WorkerLog } from '../report/log.js';
 import type { ChildPool, PoolUser } from './child-pool.js';
 import { IsolatedRun } from './isolated-run.js';
+import { RatedStarts } from './rated-starts.js';
 
 /** How long a job waits for a child before it is requeued for other workers. */
 const WAIT_MS = {
@@ -38,6 +39,7 @@ export class IsolatedJobs implements PoolUser {
   readonly options: WorkerOptions;
   readonly #context: DeliveryContext;
   readonly #actions: Actions;
+  readonly #rated: RatedStarts;
   /** How many jobs may wait for a child because the children finish their jobs quickly. */
   readonly #window: PrefetchWindow;
   /** The queues that have lately delivered isolated jobs. Fetching from the others costs nothing extra. */
@@ -51,7 +53,10 @@ export class IsolatedJobs implements PoolUser {
     if (pool === undefined || !registry.definitions().some(({ isolated }) => isolated)) return null;
     const jobs = new IsolatedJobs(pool, context, actions);
     pool.users.add(jobs);
-    stopped.addEventListener('abort', () => pool.users.delete(jobs));
+    stopped.addEventListener('abort', () => {
+      pool.users.delete(jobs);
+      jobs.#rated.releaseChildren();
+    });
     return jobs;
   }
 
@@ -61,6 +66,7 @@ export class IsolatedJobs implements PoolUser {
     this.options = context.options;
     this.#context = context;
     this.#actions = actions;
+    this.#rated = new RatedStarts(context.connection.backend, pool);
     this.#window = new PrefetchWindow({ prefetch: Infinity, concurrency: pool.maxProcesses });
   }
 
@@ -72,8 +78,9 @@ export class IsolatedJobs implements PoolUser {
       return;
     }
     if (!this.#queues.has(delivery.job.queue)) this.#addQueue(delivery.job.queue);
-    if (delivery.isolated !== null) return;
+    if (delivery.isolated !== null || delivery.state !== 'reserved') return;
     delivery.keepLease();
+    this.#rated.noteWait(delivery);
     this.pool.grow();
   }
 
@@ -94,8 +101,20 @@ export class IsolatedJobs implements PoolUser {
     return this.pool.maxProcesses * (precedesOthers ? 2 : 1) + this.#window.size;
   }
 
-  lacksChild(delivery: Delivery): boolean {
-    return isIsolated(delivery) && !this.pool.hasIdleChild;
+  lacksChild(delivery: Delivery, now: number): boolean {
+    return isIsolated(delivery) && !this.pool.hasIdleChild && !this.#rated.hasChildFor(delivery, now);
+  }
+
+  /** Call when it is a job's turn. If it must be requeued for its rate instead, this returns a test for the jobs that leave. */
+  yieldToRate(delivery: Delivery, now: number): ((each: Delivery) => boolean) | undefined {
+    if (!isIsolated(delivery)) return undefined;
+    if (this.#rated.givesWay(delivery, now)) return (each) => each === delivery;
+    if (!this.#rated.isLate(delivery, now)) return undefined;
+    this.#rated.keepChildFor(delivery, now);
+    const { queue } = delivery.job;
+    if (this.limitOf(queue) === Infinity) return (each) => each === delivery;
+    // The other late jobs count towards `limitOf()`, and could keep the worker from fetching this one again.
+    return (each) => each.job.queue === queue && this.#rated.isLate(each, now);
   }
 
   /** When a job that still waits goes back to its queue. It is undefined if the job is not isolated. */
@@ -129,9 +148,10 @@ export class IsolatedJobs implements PoolUser {
   }
 
   /** Call when a job gets its slot. */
-  start(delivery: Delivery): void {
+  start(delivery: Delivery, now: number): void {
     if (!isIsolated(delivery)) return;
-    delivery.isolated = new IsolatedRun(delivery, this);
+    const child = this.#rated.takeChildFor(delivery, now) ?? this.pool.take();
+    delivery.isolated = new IsolatedRun(delivery, this, child);
     this.#window.countStart(delivery.startedAt);
   }
 

@@ -60,10 +60,10 @@ export class IsolatedRun {
   #hasStarted = false;
   #kill: { readonly at: number; readonly timer: NodeJS.Timeout } | undefined;
 
-  constructor(delivery: Holder, context: Context) {
+  constructor(delivery: Holder, context: Context, child: Child) {
     this.#delivery = delivery;
     this.#context = context;
-    this.#child = context.pool.take();
+    this.#child = child;
   }
 
   /** Runs the middleware and the handler in the child, and settles as they do. */
