@@ -1,3 +1,5 @@
+// @module-tag release
+// The tests repeat their calls in many orders.
 import { describe, expect, it, vi } from 'vitest';
 import * as bullmq from '../../lib/bullmq.js';
 import { loadJob } from '../../lib/bullmq/job.js';

@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test starts a process.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { describe, expect, onTestFinished, test } from 'vitest';

@@ -76,21 +76,25 @@ describe('--env-file', () => {
     expect(err).toContain("migrate --env-file='a b.env'");
   });
 
-  test('reaches the --config file of the built command, from a UTF-16 file', async () => {
-    const { env, backend } = await sqliteStore();
-    await backend.store([newJob({ queue: 'invoices' })]);
-    const folder = await folderWith({
-      '.env': utf16(`\uFEFF  \r\nQUEUE_FILE=${env['DB_DATABASE']}\r\n`),
-      'config.mjs': `
+  test(
+    'reaches the --config file of the built command, from a UTF-16 file',
+    { tags: ['release'] },
+    async () => {
+      const { env, backend } = await sqliteStore();
+      await backend.store([newJob({ queue: 'invoices' })]);
+      const folder = await folderWith({
+        '.env': utf16(`\uFEFF  \r\nQUEUE_FILE=${env['DB_DATABASE']}\r\n`),
+        'config.mjs': `
         import { sql } from ${JSON.stringify(`${process.cwd()}/dist/lib/sql.js`)};
         export default { default: sql({ connection: { driver: 'sqlite', file: process.env.QUEUE_FILE } }) };`,
-    });
-    const { code, out, err } = await kinetisQueue(['stats', '--env-file', '.env', '--config=config.mjs'], {
-      folder,
-    });
-    expect({ code, err }).toEqual({ code: 0, err: '' });
-    expect(out).toContain('invoices');
-  });
+      });
+      const { code, out, err } = await kinetisQueue(['stats', '--env-file', '.env', '--config=config.mjs'], {
+        folder,
+      });
+      expect({ code, err }).toEqual({ code: 0, err: '' });
+      expect(out).toContain('invoices');
+    },
+  );
 });
 
 describe('a .env file that was not loaded', () => {

@@ -117,15 +117,19 @@ async function expectTheCommittedHalf(queue: Queue): Promise<void> {
 }
 
 describe('100 transactions of an application, half of them rolled back, that push with their transaction', () => {
-  it('have exactly the committed half delivered by a worker in a process of its own', async () => {
-    const app = await application(false);
-    const worker = fixture.startWorker('transaction-worker', { leaseSeconds: 90 });
-    const queue = app.get(Queue);
-    await opened(queue);
-    await transactAll(queue);
-    await expectTheCommittedHalf(queue);
-    expect(worker.child.exitCode).toBeNull();
-  });
+  it(
+    'have exactly the committed half delivered by a worker in a process of its own',
+    { tags: ['release'] },
+    async () => {
+      const app = await application(false);
+      const worker = fixture.startWorker('transaction-worker', { leaseSeconds: 90 });
+      const queue = app.get(Queue);
+      await opened(queue);
+      await transactAll(queue);
+      await expectTheCommittedHalf(queue);
+      expect(worker.child.exitCode).toBeNull();
+    },
+  );
 
   it('have exactly the committed half delivered by a worker on the same connection', async () => {
     const app = await application(true);

@@ -1,3 +1,5 @@
+// @module-tag release
+// Each test starts a process.
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import ts from 'typescript';

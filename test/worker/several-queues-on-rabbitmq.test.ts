@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests depend on how soon the broker delivers.
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag release
+// It repeats the whole conformance suite for an example.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests wait for real timeouts.
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { tierQueueName } from '../../../lib/backends/rabbitmq/topology.js';
 import type { ReservedItem } from '../../../lib/contract/index.js';

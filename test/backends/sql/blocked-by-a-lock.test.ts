@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests wait for real lock timeouts.
 import { IsolationLevel } from '@mikro-orm/core';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { asSqlReceipt } from '../../../lib/backends/sql/job-row.js';

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test creates a database with its own encoding.
 import { describe, expect, it } from 'vitest';
 import type { Failure } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';

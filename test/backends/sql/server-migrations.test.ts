@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test migrates a new database, some of them with other programs.
 import { Migration, Migrator } from '@mikro-orm/migrations';
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests wait for real timeouts behind a proxy.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { QueueBackend, ReservedItem, Settlement } from '../../../lib/contract/index.js';
 import type { Queue } from '../../../lib/api/index.js';

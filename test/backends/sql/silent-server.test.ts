@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests wait for real timeouts.
 import { Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

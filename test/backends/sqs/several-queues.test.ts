@@ -1,3 +1,5 @@
+// @module-tag release
+// The tests wait for real polls.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { WorkerOptions } from '../../../lib/worker/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';

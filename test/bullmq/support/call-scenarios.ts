@@ -27,7 +27,7 @@ export async function seeEvents(p: Program, act: () => Promise<unknown>): Promis
 
 /**
  * Runs the scenarios side by side, except those that call `seeEvents()`. Events keep their order only if they are less than
- * a second late, and a process that is busy with many scenarios takes longer.
+ * a second late, and a process that is busy with many scenarios takes longer. That makes them release tests.
  */
 export function testScenarios(
   scenarios: readonly [string, Scenario][],
@@ -37,7 +37,7 @@ export function testScenarios(
   const body = ([name, scenario]: [string, Scenario], { expect }: TestContext) =>
     check(name, scenario, expect);
   test.concurrent.for(scenarios.filter((each) => !seesEvents(each)))('%s', body);
-  test.for(scenarios.filter(seesEvents))('%s', body);
+  test.for(scenarios.filter(seesEvents))('%s', { tags: ['release'] }, body);
 }
 
 export const callScenarios: Record<string, Scenario> = {

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test moves jobs between real BullMQ queues and a server.
 import { once } from 'node:events';
 import { describe, expect, test } from 'vitest';
 import { Worker } from '../../../lib/bullmq.js';

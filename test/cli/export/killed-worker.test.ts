@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests kill a worker, and wait for its leases.
 import { describe, expect, test } from 'vitest';
 import { connectQueue, defineJob } from '../../../lib/index.js';
 import { waitFor } from '../../support/eventually.js';

@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each test moves jobs between real BullMQ queues and a server.
 import { describe, expect, test } from 'vitest';
 import { isTested } from '../../support/servers.js';
 import { BROKERS, sqsStore } from '../support/brokers.js';

@@ -309,27 +309,31 @@ describe('a wide flow', () => {
 });
 
 describe('a large batch', () => {
-  it('is counted, listed and retried across its chunks, with far fewer requests than members', async () => {
-    const { queue, fixture, calls } = await open();
-    let failures = ['7', '19999', '20000'];
-    fixture.handler = (_, { label }) =>
-      failures.includes(label) && Promise.reject(new FailJobException('No.'));
-    vi.spyOn(fixture.lines, 'push').mockReturnValue(0);
-    const batch = await queue.batch(many(20_500));
-    fixture.start({ concurrency: 500 });
-    expect(await batch.wait()).toMatchObject({ total: 20_500, succeeded: 20_497, failed: 3 });
-    expect(calls.filter((name) => name.startsWith('state.')).length).toBeLessThan(1_000);
+  it(
+    'is counted, listed and retried across its chunks, with far fewer requests than members',
+    { tags: ['release'] },
+    async () => {
+      const { queue, fixture, calls } = await open();
+      let failures = ['7', '19999', '20000'];
+      fixture.handler = (_, { label }) =>
+        failures.includes(label) && Promise.reject(new FailJobException('No.'));
+      vi.spyOn(fixture.lines, 'push').mockReturnValue(0);
+      const batch = await queue.batch(many(20_500));
+      fixture.start({ concurrency: 500 });
+      expect(await batch.wait()).toMatchObject({ total: 20_500, succeeded: 20_497, failed: 3 });
+      expect(calls.filter((name) => name.startsWith('state.')).length).toBeLessThan(1_000);
 
-    const first = await batch.failed({ limit: 2 });
-    const second = await batch.failed({ limit: 2, cursor: first.cursor as string });
-    expect([...first.members, ...second.members].map(({ id }) => id)).toEqual(
-      failures.map((each) => batch.ids[Number(each)]),
-    );
-    failures = ['20000'];
-    expect(await batch.retry()).toBe(3);
-    expect(await batch.wait()).toMatchObject({ succeeded: 20_499, failed: 1 });
-    expect((await batch.failed({ limit: 1 })).members).toMatchObject([{ id: batch.ids[20_000] }]);
-  });
+      const first = await batch.failed({ limit: 2 });
+      const second = await batch.failed({ limit: 2, cursor: first.cursor as string });
+      expect([...first.members, ...second.members].map(({ id }) => id)).toEqual(
+        failures.map((each) => batch.ids[Number(each)]),
+      );
+      failures = ['20000'];
+      expect(await batch.retry()).toBe(3);
+      expect(await batch.wait()).toMatchObject({ succeeded: 20_499, failed: 1 });
+      expect((await batch.failed({ limit: 1 })).members).toMatchObject([{ id: batch.ids[20_000] }]);
+    },
+  );
 });
 
 describe('retention', () => {

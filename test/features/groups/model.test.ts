@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// Each seed makes many calls.
 /* oxlint-disable vitest/no-standalone-expect -- a test calls these methods */
 import { expect, test } from 'vitest';
 import {

@@ -1,3 +1,5 @@
+// @module-tag release
+// Each case runs workers on several kinds of backend.
 import { describe, expect, it } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';

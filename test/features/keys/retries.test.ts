@@ -1,3 +1,5 @@
+// @module-tag release
+// The tests repeat their calls in many orders.
 import { describe, expect, it } from 'vitest';
 import { endsWithin } from '../../../lib/internal/deadline.js';
 import { type CrashPoint, forEachCrashPoint, freezing } from '../../support/crash-points.js';

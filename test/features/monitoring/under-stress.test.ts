@@ -110,32 +110,36 @@ test('an outage of the state store does not turn a new job into a stuck queue', 
   expect(await client.admin.diagnose()).toEqual([]);
 });
 
-test('a fleet that starts and stops together counts a backlog once a minute, and its totals are exact', async () => {
-  const servers = await memoryServers();
-  let counts = 0;
-  const intercept: Interceptor = async (name, call) => {
-    if (name === 'count') counts += 1;
-    if (/^(count|state.read|state.write)$/.test(name)) await sleep(name === 'count' ? 1_000 : 10);
-    return call();
-  };
-  const fleet = range(20).map(() => new FeatureFixture(servers, { monitoring: true, intercept }));
-  for (const fixture of fleet) {
-    fixture.handler = () => sleep(8_000);
-    for (const label of 'abc') await fixture.push(label);
-  }
-  const workers = fleet.map((fixture) => fixture.worker({ concurrency: 1 }));
-  const runs = workers.map((worker) => worker.run());
-  await pass(5);
-  counts = 0;
-  await pass(10);
-  for (const worker of workers) worker.stop();
-  await Promise.all(runs);
-  expect.soft(counts).toBeLessThanOrEqual(2);
-  expect
-    .soft((await new FeatureFixture(servers).admin.metrics('default')).total)
-    .toMatchObject({ succeeded: 40, depth: 20 });
-  await Promise.all(fleet.map((fixture) => fixture.stop()));
-});
+test(
+  'a fleet that starts and stops together counts a backlog once a minute, and its totals are exact',
+  { tags: ['release'] },
+  async () => {
+    const servers = await memoryServers();
+    let counts = 0;
+    const intercept: Interceptor = async (name, call) => {
+      if (name === 'count') counts += 1;
+      if (/^(count|state.read|state.write)$/.test(name)) await sleep(name === 'count' ? 1_000 : 10);
+      return call();
+    };
+    const fleet = range(20).map(() => new FeatureFixture(servers, { monitoring: true, intercept }));
+    for (const fixture of fleet) {
+      fixture.handler = () => sleep(8_000);
+      for (const label of 'abc') await fixture.push(label);
+    }
+    const workers = fleet.map((fixture) => fixture.worker({ concurrency: 1 }));
+    const runs = workers.map((worker) => worker.run());
+    await pass(5);
+    counts = 0;
+    await pass(10);
+    for (const worker of workers) worker.stop();
+    await Promise.all(runs);
+    expect.soft(counts).toBeLessThanOrEqual(2);
+    expect
+      .soft((await new FeatureFixture(servers).admin.metrics('default')).total)
+      .toMatchObject({ succeeded: 40, depth: 20 });
+    await Promise.all(fleet.map((fixture) => fixture.stop()));
+  },
+);
 
 test('a worker whose jobs take about a second does not report for each of them', async () => {
   let writes = 0;

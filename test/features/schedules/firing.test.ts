@@ -84,7 +84,7 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
     expect((await fixture.schedules.get(name))?.nextRunAt).toEqual(new Date('2026-11-02T06:30Z'));
   });
 
-  it('fires every minute 1,500 times on the day when the clocks go back', async () => {
+  it('fires every minute 1,500 times on the day when the clocks go back', { tags: ['release'] }, async () => {
     const site = await timedSite('2026-11-01T03:59Z');
     const fixture = (await site.create(source, { name, cron: '* * * * *', timeZone, missed: 'skip' }))();
     const fired = new Set<string>();

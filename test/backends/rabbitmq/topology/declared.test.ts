@@ -1,3 +1,6 @@
+// @module-tag release
+// @module-tag versions
+// The tests wait for real delays.
 import { connect, type ChannelModel, type ConfirmChannel } from 'amqplib';
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
