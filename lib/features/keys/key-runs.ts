@@ -217,7 +217,8 @@ export class KeyRuns implements Feature {
     if (connection.isOwnStateStore || job.header.uniqueKey === null || needsStateStore(job.body))
       return undefined;
     const owner = await holders.ownerBefore(state, Number(job.pushedAt));
-    if (owner === null) return undefined;
+    // A relay that repeats a push can leave the same job in the record and in the queue.
+    if (owner === null || owner.id === job.id) return undefined;
     nextJobs.blocked.add(key);
     const error = new JobCancelledException(
       `Job ${job.class} (${job.id}) was dropped, because the earlier job ${owner.id} has its unique key.`,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { ConnectionFailed, type NewJob, ServerRefused } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import type { PushOptions } from '../../../lib/queue/index.js';
+import type { PushOptions, Queue } from '../../../lib/queue/index.js';
 import { deferred, eventually } from '../../support/eventually.js';
 import { firedBy, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
 import { job, openSite } from '../../support/site.js';
@@ -10,6 +10,9 @@ import { useVirtualTime } from '../../support/time.js';
 useVirtualTime();
 
 const LIMITS = { default: { perGroup: { ordered: true, concurrency: 1 } } };
+
+const refusesJobs: Interceptor = async (name, call) =>
+  name === 'store' ? [{ status: 'refused', error: new ServerRefused('Down.') }] : call();
 
 /** The state store is on a separate server, which the process `cutOff` cannot reach. */
 async function open(options = {}) {
@@ -26,8 +29,6 @@ async function open(options = {}) {
   );
   const push = ({ queue }: typeof healthy, label: string, pushOptions: PushOptions = {}) =>
     queue.push(job(label), { uniqueKey: 'k', ...pushOptions }) as Promise<string>;
-  const refusesJobs: Interceptor = async (name, call) =>
-    name === 'store' ? [{ status: 'refused', error: new ServerRefused('Down.') }] : call();
 
   /** Pushes "older" behind a cancelled job. That job then ends, and "older" stays in the state store for the moment. */
   async function leaveWaiting(pushOptions: PushOptions): Promise<string> {
@@ -106,17 +107,49 @@ describe.for(['drop', 'join'] as const)('a %s while a separate state store is do
   });
 });
 
+/** Returns the jobs that an outbox would store for these entries. */
+async function rowsOf(
+  site: Awaited<ReturnType<typeof openSite>>,
+  entries: Parameters<Queue['pushMany']>[0],
+): Promise<NewJob[]> {
+  const rows: NewJob[] = [];
+  const recorder = site.process(async (name, call, [jobs]: any[]) =>
+    name === 'store' ? jobs.map((each) => (rows.push(each), { status: 'applied' })) : call(),
+  );
+  await recorder.queue.pushMany(entries);
+  return rows;
+}
+
+it('does not drop a job that is relayed again during the outage as its own duplicate', async () => {
+  const { site, healthy, cutOff, push, runAll } = await open();
+  const relayed = await rowsOf(site, [{ job: job('relayed'), uniqueKey: 'k' }]);
+  /** Runs `work` while a worker that cannot push is about to settle the next job. */
+  async function beforeSettlement(work: () => Promise<unknown>): Promise<void> {
+    const [reached, settle] = [deferred(), deferred()];
+    const pausing: Interceptor = (name, call, args) =>
+      name === 'settle' ? (reached.resolve(), settle.promise.then(call)) : refusesJobs(name, call, args);
+    const running = site.process(pausing).worker().processNext(1);
+    await reached.promise;
+    await work();
+    settle.resolve();
+    await running;
+  }
+
+  await push(healthy, 'holder', { track: true });
+  await beforeSettlement(() => healthy.connection.store(relayed));
+  await cutOff.connection.store(relayed);
+  // The key's timer finds the job in the queue, and removes it from the record.
+  await beforeSettlement(runAll);
+  expect(await runAll()).toEqual(['holder', 'relayed']);
+});
+
 it('stores the plain jobs of a relayed call, and refuses only a tracked one with a key', async () => {
   const { site, healthy, cutOff } = await open();
   const entries = [
     { job: job('tracked'), uniqueKey: 'k', track: true },
     { job: job('plain'), uniqueKey: 'l' },
   ];
-  const relayed: NewJob[] = [];
-  const recorder = site.process(async (name, call, [jobs]: any[]) =>
-    name === 'store' ? jobs.map((each) => (relayed.push(each), { status: 'applied' })) : call(),
-  );
-  await recorder.queue.pushMany(entries);
+  const relayed = await rowsOf(site, entries);
   expect(await cutOff.connection.store(relayed)).toMatchObject([
     { status: 'refused' },
     { status: 'applied' },

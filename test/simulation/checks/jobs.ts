@@ -61,13 +61,17 @@ export function mayMissOwner(ledger: Ledger, { key, push, plan, tags }: Job) {
 function isDroppedLate(ledger: Ledger, job: Job) {
   if (ledger.settings.profile !== 'separate-store' || !job.key || job.hasStatus || job.isMember) return false;
   const overlaps = ({ push }: Job) => push.endedAt >= job.push.at;
+  // An untracked job has a status only while it waits in its key's record.
+  const isOpenAt = (other: Job, time: number) => {
+    const state = other.stateAt(time) ?? (other.hasStatus ? 'waiting' : undefined);
+    return state !== undefined && isOpen(state);
+  };
   const isOwner = (other: Job) =>
     other !== job &&
     other.key === job.key &&
-    other.hasStatus &&
     other.push.at <= job.push.endedAt &&
     (mayMissOwner(ledger, job) || overlaps(other)) &&
-    isOpen(other.stateAt(job.deliveries.at(-1).at) ?? 'waiting');
+    isOpenAt(other, job.deliveries.at(-1).at);
   return job.deliveries.length > 0 && ledger.jobs.some(isOwner);
 }
 
