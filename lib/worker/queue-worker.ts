@@ -111,6 +111,7 @@ export class QueueWorker {
       options,
       log,
       capabilities: backend.capabilities,
+      features: () => this.#context.features,
       inSlots: () => this.#slots.all(),
       unstarted,
       fetching: () => this.#fetchLoop,

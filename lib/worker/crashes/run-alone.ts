@@ -9,7 +9,7 @@ import type { Capabilities } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
-import type { Feature, HeldDelivery, Verdict } from '../../queue/index.js';
+import { type Feature, type HeldDelivery, startMarginMs, type Verdict } from '../../queue/index.js';
 import { requeue } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { WaitingArea } from '../fetch/waiting-area.js';
@@ -36,6 +36,7 @@ interface Worker {
   readonly options: { readonly crashAllowance: number };
   readonly capabilities: Capabilities;
   readonly log: WorkerLog;
+  features(): readonly Feature[];
   inSlots(): readonly Delivery[];
   unstarted(): readonly Delivery[];
   /** Null unless the worker runs its fetch loop. */
@@ -138,7 +139,7 @@ export class RunAlone implements Feature {
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
     // A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself.
-    const allowedMs = delivery.startMarginMs / 3;
+    const allowedMs = startMarginMs(this.#worker.features(), delivery) / 3;
     if (this.#process.pausesLeft > 0) {
       this.#process.pausesLeft -= 1;
       await beforeStart(delivery, sleep(Math.ceil(Math.random() * Math.min(JITTER.longestMs, allowedMs))));

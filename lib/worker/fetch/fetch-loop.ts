@@ -214,6 +214,8 @@ export class FetchLoop {
     const { options, limits, slots, waiting, signal } = this.#context;
     this.#isFetching = true;
     await slots.beforePoll();
+    // A poll that overtakes the requeue of the only job would end the run.
+    if (options.once) await waiting.requeuesEnded();
     if (signal.aborted) return null;
     if (this.#sources.hasFailed || this.#sources.isChanging) {
       // The requests in flight may fail too, which is the same failure.

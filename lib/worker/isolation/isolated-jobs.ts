@@ -66,7 +66,7 @@ export class IsolatedJobs implements PoolUser {
     this.options = context.options;
     this.#context = context;
     this.#actions = actions;
-    this.#rated = new RatedStarts(context.connection.backend, pool);
+    this.#rated = new RatedStarts(context, pool);
     this.#window = new PrefetchWindow({ prefetch: Infinity, concurrency: pool.maxProcesses });
   }
 

@@ -8,6 +8,7 @@ import {
   parseArgument,
   type QueueLimits,
 } from '../../../lib/contract/index.js';
+import { sleep } from '../../../lib/internal/time.js';
 import { defineJob } from '../../../lib/jobs/index.js';
 import { ChildPool, QueueWorker, type WorkerOptions } from '../../../lib/worker/index.js';
 import { describeOnEachStore, type OpenStore } from '../../features/groups/stores.js';
@@ -163,6 +164,23 @@ describeOnEachStore('isolated jobs that wait for a child', (open, store) => {
     expect(fixture.logged('job.given-back')).toMatchObject([{ level: 'debug' }]);
     expect(fixture.logged('job.succeeded')).toHaveLength(1);
   });
+
+  test.runIf(store === 'memory')(
+    'run in a worker that takes one job, also if their requeue is slow',
+    async () => {
+      const options = { once: true };
+      const { fixture, worker, proceed } = await setUp(open, { limits: { rate: RATE }, options });
+      await fixture.queue.push(new Render({}));
+      const { backend } = fixture.connection;
+      const settle = backend.settle.bind(backend);
+      backend.settle = (settlements) => sleep(50).then(() => settle(settlements));
+      const running = worker.run();
+      await proceed();
+      await Promise.race([running, proceed()]);
+      await running;
+      expect(fixture.logged('job.succeeded')).toHaveLength(1);
+    },
+  );
 
   // It advances the clock while the worker is busy.
   test.runIf(store === 'memory')('start in every group although a busy queue shares the child', async () => {
