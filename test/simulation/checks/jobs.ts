@@ -61,11 +61,10 @@ export function mayMissOwner(ledger: Ledger, { key, push, plan, tags }: Job) {
 function isDroppedLate(ledger: Ledger, job: Job) {
   if (ledger.settings.profile !== 'separate-store' || !job.key || job.hasStatus || job.isMember) return false;
   const overlaps = ({ push }: Job) => push.endedAt >= job.push.at;
-  // An untracked job has a status only while it waits in its key's record.
-  const isOpenAt = (other: Job, time: number) => {
-    const state = other.stateAt(time) ?? (other.hasStatus ? 'waiting' : undefined);
-    return state !== undefined && isOpen(state);
-  };
+  const isOpenAt = (other: Job, time: number) =>
+    other.hasStatus
+      ? isOpen(other.stateAt(time) ?? 'waiting')
+      : other.isAccepted && other.deliveries.every(({ at }) => at > time);
   const isOwner = (other: Job) =>
     other !== job &&
     other.key === job.key &&
