@@ -111,7 +111,6 @@ export class QueueWorker {
       options,
       log,
       capabilities: backend.capabilities,
-      features: () => this.#context.features,
       inSlots: () => this.#slots.all(),
       unstarted,
       fetching: () => this.#fetchLoop,
@@ -353,7 +352,7 @@ export class QueueWorker {
     };
     this.#waiting = waiting;
     this.#fetchLoop = new FetchLoop(context, this.#log);
-    this.#alone.join(this.#stopped.signal);
+    this.#alone.join(this.#stopped.signal, features);
     const result = await this.#fetchLoop.run(() => features.forEach(this.#startTasks));
     this.#stopping.abort();
     // Handlers that ignored their timeout may never end.

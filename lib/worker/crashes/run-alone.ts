@@ -36,7 +36,6 @@ interface Worker {
   readonly options: { readonly crashAllowance: number };
   readonly capabilities: Capabilities;
   readonly log: WorkerLog;
-  features(): readonly Feature[];
   inSlots(): readonly Delivery[];
   unstarted(): readonly Delivery[];
   /** Null unless the worker runs its fetch loop. */
@@ -73,6 +72,7 @@ export class RunAlone implements Feature {
   readonly #worker: Worker;
   readonly #process: SharedProcess;
   readonly #crashesUntilRisk: number;
+  #features: readonly Feature[] = [];
 
   /** The workers of one application have the same registry, and make room for each other. */
   constructor(registry: JobRegistry, worker: Worker) {
@@ -86,7 +86,8 @@ export class RunAlone implements Feature {
   }
 
   /** Call when the worker's fetch loop exists. */
-  join(stopped: AbortSignal): void {
+  join(stopped: AbortSignal, features: readonly Feature[]): void {
+    this.#features = features;
     stopped.addEventListener('abort', () => this.#leave());
     this.#process.workers.add(this);
     if (this.#process.turn !== null) void this.#worker.fetching()?.suspend(OTHER_RUNS_ALONE);
@@ -139,7 +140,7 @@ export class RunAlone implements Feature {
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
     // A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself.
-    const allowedMs = startMarginMs(this.#worker.features(), delivery) / 3;
+    const allowedMs = startMarginMs(this.#features, delivery) / 3;
     if (this.#process.pausesLeft > 0) {
       this.#process.pausesLeft -= 1;
       await beforeStart(delivery, sleep(Math.ceil(Math.random() * Math.min(JITTER.longestMs, allowedMs))));
