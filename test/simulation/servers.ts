@@ -112,7 +112,8 @@ export class Servers {
         method,
         (...args) => this.#call(process, server, controls, method, args),
       ]);
-      remote.limitControls = () => Object.fromEntries(requests);
+      // `lastOverride()` sends no request.
+      remote.limitControls = () => ({ ...Object.fromEntries(requests), lastOverride: controls.lastOverride });
     }
     return remote;
   }
