@@ -362,7 +362,7 @@ export class Ledger {
 
   /** Exception: a second message of a job is recognized only while the job's status is kept. */
   mayBeUnrecognized(job: Job) {
-    if (this.#lostRetryToDeletion(job)) return true;
+    if (this.lostRetryToDeletion(job)) return true;
     // A schedule repeats the push of a killed worker, and one that meets its key never reaches the queue.
     const isRepeated = ['schedule', 'key', 'kill'].every((tag) => job.tags.has(tag));
     return (
@@ -371,9 +371,9 @@ export class Ledger {
     );
   }
 
-  /** Exception: a retry that loses to a deletion still admits the old message of a worker that crashed between steps. */
-  #lostRetryToDeletion(job: Job) {
-    if (!job.mayHaveSteps || !job.tags.has('kill')) return false;
+  /** Exception: a retry that loses to a deletion still admits a duplicate, such as the old message of a crashed worker. */
+  lostRetryToDeletion(job: Job) {
+    if (!job.mayHaveSteps || !(job.tags.has('kill') || job.tags.has('copy'))) return false;
     return this.actions.some(
       ({ type, job: target, reply, at, endedAt }) =>
         type === 'retry' && target === job && reply === 'missing' && this.had(job, /^forget$/, at, endedAt),

@@ -74,6 +74,20 @@ function isDroppedLate(ledger: Ledger, job: Job) {
   return job.deliveries.length > 0 && ledger.jobs.some(isOwner);
 }
 
+/**
+ * Exception: after its warning of an outage, `clear()` leaves the status of any job and of its parent. The same holds for a
+ * job that reaches the queue during a purge whose caller crashes or gets no reply.
+ */
+export function isMissedByClear(ledger: Ledger, job: Job) {
+  const isMissed = ({ purgedBy, storedAt }: Job) =>
+    purgedBy?.hasWarnedOfClear ||
+    ledger.actions.some(
+      ({ type, process, at, endedAt }) =>
+        type === 'clear' && process === purgedBy && endedAt === Infinity && at <= storedAt,
+    );
+  return ledger.jobs.some((each) => each.ancestry.includes(job) && isMissed(each));
+}
+
 export function* jobsEnd(ledger: Ledger) {
   for (const job of ledger.jobs.filter(({ isAccepted }) => isAccepted)) {
     const { state, hasStatus, plan, tags } = job;
@@ -82,17 +96,10 @@ export function* jobsEnd(ledger: Ledger) {
       (other.state !== 'succeeded' || (tags.has('reject') && other.hasEverFailed)) &&
       (!plan.options.runAnyway || isOpen(other.state));
     // Exception: a broker does not say which messages it has cleared, so a job without a key, a parent or begun steps keeps
-    // its status. So do any job and its parent after the warning of an outage.
-    // The same holds for one that reaches the queue during a purge whose caller crashes or gets no reply.
-    const isMissed = ({ purgedBy, storedAt }: Job) =>
-      purgedBy?.hasWarnedOfClear ||
-      ledger.actions.some(
-        ({ type, process, at, endedAt }) =>
-          type === 'clear' && process === purgedBy && endedAt === Infinity && at <= storedAt,
-      );
+    // its status.
     const isPurged =
       (tags.has('purged') && !tags.has('key') && !job.parent && !job.hasFinishedStep) ||
-      ledger.jobs.some((each) => each.ancestry.includes(job) && isMissed(each));
+      isMissedByClear(ledger, job);
     // Exception: a push that is repeated or arrives after the job has left the history gives it a new status. So does a retry.
     const isRetriedLate =
       ledger.settings.history &&

@@ -96,6 +96,7 @@ export function* debtsArePaid(ledger: Ledger) {
       isLatest &&
       refundedAt < Infinity &&
       !step.added &&
+      !ledger.lostRetryToDeletion(job) &&
       !(step.caught && job.tags.has('caught'))
     )
       yield broken`wrong-undo: ${job} has succeeded, but ${step.name} was undone.`;
