@@ -96,8 +96,11 @@ export function* progressIsPrompt(ledger: Ledger) {
     );
     if (late) yield broken`not-prompt: ${job} goes on at ${late} ms, long after it could have.`;
   }
-  for (const { type, job, at, endedAt, hasThrown } of ledger.actions) {
-    const dueAt = type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : at;
+  for (const { type, job, event, at, endedAt, hasThrown } of ledger.actions) {
+    // The caller of an open batch pauses before it adds jobs, and again before it seals the batch.
+    const pausedMs = 2 * (event.options?.openMs ?? 0);
+    const dueAt =
+      type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : at + pausedMs;
     if (!hasThrown && endedAt < Infinity && endedAt > dueAt + PROMPT_MS)
       yield broken`not-prompt: ${type}(${job ?? ''}) returns late.`;
   }
