@@ -108,11 +108,19 @@ export interface KeyRecord {
   readonly reservedUntil?: number | undefined;
   /** The latest replacement. `late` is an earlier push that runs after it, because its transaction committed too late. */
   readonly replacement?: (Replacement & { readonly late?: Replacement }) | undefined;
+  /** An untracked job that was running when it was replaced. A tracked job has that mark in its status. */
+  readonly replacedRun?: RunOfJob | undefined;
 }
 
 export interface Replacement {
   readonly id: string;
   readonly order: PushOrder;
+}
+
+/** One delivery of a job. */
+export interface RunOfJob {
+  readonly id: string;
+  readonly serial: number;
 }
 
 export type RecordWithNext = KeyRecord & { readonly next: NextJob };
@@ -172,6 +180,11 @@ export function isPlacedNext(state: KeyRecord | null, id: string): boolean {
 export function hasNewReplacement(state: KeyRecord | null, before: KeyRecord | null): boolean {
   const id = state?.replacement?.id;
   return id !== undefined && id !== before?.replacement?.id;
+}
+
+export function withReplacedRun(state: KeyRecord | null, run: RunOfJob): KeyRecord | undefined {
+  const isKnown = state?.replacedRun?.id === run.id && state.replacedRun.serial >= run.serial;
+  return state === null || isKnown ? undefined : { ...state, replacedRun: run };
 }
 
 /** Returns the time before which a job must not start, or 0 if it is not postponed. */

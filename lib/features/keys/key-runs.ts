@@ -32,7 +32,7 @@ import {
   type SentJob,
   withEnd,
 } from './key-record.js';
-import { isRunning, needsStateStore, ownerOf, replaces } from './ownership.js';
+import { isRunning, needsStateStore, ownerOf, replaces, retriesReplacedRun } from './ownership.js';
 import { isPlacedMessage } from './placing.js';
 
 /** The key's record before and after the run. */
@@ -68,23 +68,25 @@ export class KeyRuns implements Feature {
     if (key === null) return undefined;
     const logged = (error: unknown) => void this.#outages.log(delivery, error);
     if (delivery.job.body.track === undefined)
-      return action === 'retry' || action === 'defer'
-        ? this.#beforeRetry(delivery, key).catch(logged)
-        : undefined;
+      return repeatsJob(action) ? this.#beforeRetry(delivery, key).catch(logged) : undefined;
     return endsJob(action) ? this.#end(delivery, key, END_STATES[action]).catch(logged) : undefined;
   }
 
   /** Pushes the job that waited for this one. If that fails, its timer does. */
-  afterSettle(delivery: HeldDelivery): Promise<void> | undefined {
+  afterSettle(delivery: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
     const { job, ack } = delivery;
     const { nextJobs } = this.#parts;
     const key = this.#keyRecordIdOf(job);
-    if (key === null || (job.body.track === undefined && !nextJobs.blocked.has(key))) return undefined;
+    if (key === null) return undefined;
+    const logged = (error: unknown) => this.#outages.log(delivery, error);
+    const isTracked = job.body.track !== undefined;
+    if (!isTracked && repeatsJob(action)) return this.#afterRelease(delivery, key).catch(logged);
+    if (!isTracked && !nextJobs.blocked.has(key)) return undefined;
     // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
     const known = (ack || job.header.uniqueKey === null) && ENDED.get(delivery);
     const advance = async () =>
       void (await nextJobs.advance(key, known || (await nextJobs.records.read(key))));
-    return advance().catch((error: unknown) => this.#outages.log(delivery, error));
+    return advance().catch(logged);
   }
 
   /** It comes before the settlement, because an operator can retry the job after that. */
@@ -116,8 +118,17 @@ export class KeyRuns implements Feature {
     if (job.body.batch || before === undefined) return undefined;
     // The replacement need not be the next job any longer, because it may have been cancelled during this attempt.
     if (!hasNewReplacement((await nextJobs.records.read(key)).value, before.value)) return undefined;
-    nextJobs.blocked.add(key);
-    return discardAsReplaced(job);
+    return this.#discardAsReplaced(job, key);
+  }
+
+  /** A replacement that arrives between `#beforeRetry()` and the release cannot remove the job, and may be cancelled by now. */
+  async #afterRelease(delivery: HeldDelivery, key: string): Promise<void> {
+    const { nextJobs, holders } = this.#parts;
+    const before = RECORD.get(delivery);
+    if (before === undefined) return;
+    const view = await nextJobs.records.read(key);
+    if (hasNewReplacement(view.value, before.value)) await holders.remove(delivery.job);
+    await nextJobs.advance(key, view);
   }
 
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
@@ -128,6 +139,11 @@ export class KeyRuns implements Feature {
     if (state === 'sending' || state === 'unconfirmed') return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
+    return this.#discardAsReplaced(job, key);
+  }
+
+  /** The job that waits for the key is pushed after the settlement. */
+  #discardAsReplaced(job: QueuedJob, key: string): Verdict {
     this.#parts.nextJobs.blocked.add(key);
     return discardAsReplaced(job);
   }
@@ -162,6 +178,7 @@ export class KeyRuns implements Feature {
     const view = await this.#arrive(job, key, applied);
     RECORD.set(delivery, view);
     if (view.value === null || delivery.isCompleted) return undefined;
+    if (retriesReplacedRun(view.value, job)) return this.#discardAsReplaced(job, key);
     const { sent } = view.value;
     // The undos of a cancelled job wait only while another job of the key runs.
     if (claimOf(delivery)?.isForUndo) return this.#ifHeldInRecord(job, sent, { waitsForParked: false });
@@ -235,6 +252,10 @@ export class KeyRuns implements Feature {
       ? this.#outages.requeue(new Error('Another job with the same unique key is still running.'))
       : undefined;
   }
+}
+
+function repeatsJob(action: Verdict['action']): boolean {
+  return action === 'retry' || action === 'defer';
 }
 
 function discardAsReplaced(job: QueuedJob): Verdict {

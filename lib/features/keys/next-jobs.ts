@@ -47,6 +47,7 @@ import {
   sendRenewed,
   UNUSED_KEY,
   withNext,
+  withReplacedRun,
 } from './key-record.js';
 import {
   awaitsRetry,
@@ -313,9 +314,20 @@ export class NextJobs {
       if (!mayReplace || !isReplaced(holder))
         return standingOf(holder) === 'removable' && holders.evict(holder);
       holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
-      return holders.evict(holder);
+      const isGone = await holders.evict(holder);
+      if (!isGone) await this.#markAsReplaced(key, holder);
+      return isGone;
     });
     return (await Promise.all(evictions)).every(Boolean);
+  }
+
+  /** An untracked job must still learn that it was replaced after the next job has been cancelled. */
+  async #markAsReplaced(key: string, { id, status, stored }: Holder): Promise<void> {
+    const job = status === null && stored && jobIn(stored);
+    if (!job) return;
+    // A job that was seen waiting, and could not be removed, has been reserved since.
+    const serial = job.header.serial + (stored.state === 'reserved' ? 0 : 1);
+    await this.records.update(key, (state) => withReplacedRun(state, { id, serial }));
   }
 
   /** A job with steps joins the record before it leaves the backend, so the backend is asked first. */

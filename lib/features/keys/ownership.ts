@@ -1,6 +1,6 @@
 // Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
 import { jobIn, type OnDuplicate } from '../../queue/index.js';
-import type { JobBody, StoredJob } from '../../contract/index.js';
+import type { JobBody, QueuedJob, StoredJob } from '../../contract/index.js';
 import type { Hold } from '../../state/index.js';
 import {
   claimLeftMs,
@@ -11,7 +11,7 @@ import {
   stateIn,
   type StatusView,
 } from '../tracking/index.js';
-import { type NextJob, RESERVED_MS, type SentJob } from './key-record.js';
+import { type KeyRecord, type NextJob, RESERVED_MS, type SentJob } from './key-record.js';
 
 /** A job that waits for a unique key, has it, or had it. */
 export interface Holder {
@@ -138,6 +138,18 @@ export function pushTimeOf({ status, stored }: Holder): number {
 /** Whether the next job, which has this status, replaces one that was pushed at a time. A cancelled one spares later jobs. */
 export function replaces(next: NextJob, status: JobRecord | null, pushedAt: number): boolean {
   return next.replaces && (status?.state !== 'cancelled' || pushedAt < (status.finishedAt ?? 0));
+}
+
+/**
+ * Whether a delivery is the retry of the run that was replaced. A release and a reservation each raise the serial. The mark is
+ * never removed, so it must not match after an operator's retry, which raises the serial further and resets the counters.
+ */
+export function retriesReplacedRun({ replacedRun }: KeyRecord, { id, header }: QueuedJob): boolean {
+  return (
+    replacedRun?.id === id &&
+    header.serial <= replacedRun.serial + 2 &&
+    header.attempts + header.deferrals > 0
+  );
 }
 
 /** Makes a push a duplicate for longer than its key has an owner. BullMQ's ids and deduplication are such rules. */

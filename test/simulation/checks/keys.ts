@@ -48,12 +48,7 @@ export function* keysHaveOneOwner(ledger: Ledger) {
       .pushesOf(job.key)
       .filter(({ options }) => options.onDuplicate === 'replace')) {
       const isBetween = job.push.endedAt < push.at && push.endedAt < run.deliveredAt;
-      // Exception: a replacement that overlaps the end of an untracked job's attempt, and is cancelled, can miss the retry.
-      const isWithdrawn =
-        !job.hasStatus &&
-        job.runs.some(({ endedAt }) => endedAt <= push.at && push.at < endedAt + MOMENT_MS) &&
-        ledger.named(name).some((each) => each.firstTime('cancelled') <= run.at);
-      if (isBetween && !isWithdrawn && !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1))
+      if (isBetween && !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1))
         yield broken`replaced-job-runs: ${job} starts after its replacement ${ledger.named(name)} was accepted.`;
     }
   }

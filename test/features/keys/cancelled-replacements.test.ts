@@ -1,0 +1,91 @@
+// An untracked job has no status in which a replacement could mark it. It must stay replaced if that replacement is cancelled.
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { FailJobException } from '../../../lib/contract/index.js';
+import { FeatureFixture, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
+import { job } from '../../support/site.js';
+import { useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
+
+const LIMITS = { ordered: { perGroup: { concurrency: 1, ordered: true } } };
+
+describe.for([
+  ['a queue', { queue: 'default' }],
+  ['an ordered group', { queue: 'ordered', group: 'g' }],
+] as const)('an untracked job in %s whose replacement is cancelled', ([, where]) => {
+  /** Pushes the job "old", whose attempts fail. `intercept` sees the requests of its worker. */
+  async function open(intercept?: Interceptor) {
+    const servers = await memoryServers({ limits: LIMITS });
+    const producer = new FeatureFixture(servers, { limits: LIMITS });
+    const main = new FeatureFixture(servers, { limits: LIMITS, intercept });
+    onTestFinished(async () => void (await Promise.all([producer.stop(), main.stop()])));
+    const push = (label: string, options = {}) =>
+      producer.queue.push(job(label), { ...where, uniqueKey: 'k', ...options });
+    const id = await push('old', { maxAttempts: 2 });
+    const fail = () => Promise.reject(new Error('No.'));
+    main.handler = fail;
+    const runNext = () => main.worker({ queues: [where.queue] }).processNext(1, [where.queue]);
+    async function replaceAndCancel() {
+      await push('new', { onDuplicate: 'replace' });
+      expect(await (await producer.queue.find('k', { queue: where.queue }))?.cancel()).toBe(true);
+    }
+    async function runAll() {
+      while ((await servers.jobs.count(where.queue)).ready > 0) await runNext();
+      return main.begun;
+    }
+    async function failWhileReplaced(error = new Error('No.')) {
+      main.handler = async () => {
+        main.handler = fail;
+        await replaceAndCancel();
+        throw error;
+      };
+      await runNext();
+    }
+    return { id, producer, push, runNext, runAll, replaceAndCancel, failWhileReplaced };
+  }
+
+  /** Lets `around` make the first settlement. */
+  function atRelease(
+    around: (call: () => Promise<unknown>, settlement: any) => Promise<unknown>,
+  ): Interceptor {
+    let isDone = false;
+    return (name, call, [settlements]: any[]) =>
+      name === 'settle' && !isDone ? ((isDone = true), around(call, settlements[0])) : call();
+  }
+
+  it('is not retried if that happens during its attempt', async () => {
+    const site = await open();
+    await site.failWhileReplaced();
+    expect(await site.runAll()).toEqual(['old']);
+  });
+
+  it('is not retried if that happens just before its release, and it is delivered again at once', async () => {
+    const intercept = atRelease(async (release) => {
+      await site.replaceAndCancel();
+      const outcomes = await release();
+      await site.runNext();
+      return outcomes;
+    });
+    const site = await open(intercept);
+    expect(await site.runAll()).toEqual(['old']);
+  });
+
+  it('frees its key if that happens just before it begins to wait for its retry', async () => {
+    const intercept = atRelease(async (release, settlement) => {
+      await site.replaceAndCancel();
+      settlement.delaySeconds = 600;
+      return release();
+    });
+    const site = await open(intercept);
+    await site.runNext();
+    expect(await site.push('later', { maxAttempts: 1 })).not.toBeNull();
+    expect(await site.runAll()).toEqual(['old', 'later']);
+  });
+
+  it('gets all its attempts if it fails for good and an operator retries it', async () => {
+    const site = await open();
+    await site.failWhileReplaced(new FailJobException('No.'));
+    expect(await site.producer.admin.failed.retry(site.id)).toBe('retried');
+    expect(await site.runAll()).toEqual(['old', 'old', 'old']);
+  });
+});
