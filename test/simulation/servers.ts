@@ -164,8 +164,8 @@ export class Servers {
       for (const body of failed.filter((each) => !kept.includes(each)))
         for (const listener of process.onPruned) runIn(process, 1, () => listener(Buffer.from(body)));
       // Exception: after its warning of an outage, clear() removes jobs without their records.
-      if (method === 'removeJob' && reply && process.hasWarnedOfClear) ledger.tag('purged', ...jobs);
-      for (const job of waiting.flatMap(({ id }) => ledger.withId(id))) {
+      const removed = method === 'removeJob' && reply && process.hasWarnedOfClear ? jobs : [];
+      for (const job of [...removed, ...waiting.flatMap(({ id }) => ledger.withId(id))]) {
         ledger.tag('purged', job);
         job.purgedBy = process;
       }

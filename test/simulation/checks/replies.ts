@@ -61,7 +61,18 @@ const IS_IGNORED: Record<string, Check> = {
   },
   clearGroup: (ledger, job, action) => !job.hasEverFailed && IS_IGNORED.clear(ledger, job, action),
   remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
-  removeAll: (ledger, job, action) => IS_IGNORED.remove(ledger, job, action),
+  removeAll(ledger, job, action) {
+    const { at, endedAt } = action;
+    // Exception: a broker cannot stop a stalled worker from listing a job that has already failed.
+    const isListedLate =
+      ledger.isBroker &&
+      ledger.isDisturbed(job) &&
+      job.firstTime('failed') <= endedAt &&
+      job.failures.some(
+        (failure) => failure.at > at && !job.runs.some((run) => run.at > endedAt && run.at < failure.at),
+      );
+    return !isListedLate && IS_IGNORED.remove(ledger, job, action);
+  },
   pause: (ledger, job, { at, endedAt }) =>
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
   retry: (ledger, job, action) => job.id === action.job.id && isStillFailed(ledger, job, action),
