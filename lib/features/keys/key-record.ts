@@ -18,8 +18,9 @@
 // A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
 // It is holding once the jobs that it replaces are gone. Until then it is read as `next`: see `storedFormOf()`.
 // A placed job that replaces nothing is holding at once, by placedBehind.
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
-import type { JobBody, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
+import type { JobBody, JobHeader, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
 import type { OnDuplicate } from '../../queue/index.js';
 import {
   dueAtTime,
@@ -117,11 +118,8 @@ export interface Replacement {
   readonly order: PushOrder;
 }
 
-/** One delivery of a job. */
-export interface RunOfJob {
-  readonly id: string;
-  readonly serial: number;
-}
+/** One delivery of a job. A batch can push a member again with the same id, and its serial then starts anew. */
+export type RunOfJob = Pick<JobBody, 'id' | 'pushedAt'> & Pick<JobHeader, 'serial'>;
 
 export type RecordWithNext = KeyRecord & { readonly next: NextJob };
 
@@ -183,8 +181,9 @@ export function hasNewReplacement(state: KeyRecord | null, before: KeyRecord | n
 }
 
 export function withReplacedRun(state: KeyRecord | null, run: RunOfJob): KeyRecord | undefined {
-  const isKnown = state?.replacedRun?.id === run.id && state.replacedRun.serial >= run.serial;
-  return state === null || isKnown ? undefined : { ...state, replacedRun: run };
+  return state === null || isDeepStrictEqual(state.replacedRun, run)
+    ? undefined
+    : { ...state, replacedRun: run };
 }
 
 /** Returns the time before which a job must not start, or 0 if it is not postponed. */

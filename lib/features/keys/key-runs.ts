@@ -5,6 +5,7 @@ import {
   endsJob,
   type Feature,
   type HeldDelivery,
+  jobIn,
   type Verdict,
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
@@ -32,7 +33,7 @@ import {
   type SentJob,
   withEnd,
 } from './key-record.js';
-import { isRunning, needsStateStore, ownerOf, replaces, retriesReplacedRun } from './ownership.js';
+import { isRetryOf, isRunning, needsStateStore, ownerOf, replaces, runOf } from './ownership.js';
 import { isPlacedMessage } from './placing.js';
 
 /** The key's record before and after the run. */
@@ -127,7 +128,9 @@ export class KeyRuns implements Feature {
     const before = RECORD.get(delivery);
     if (before === undefined) return;
     const view = await nextJobs.records.read(key);
-    if (hasNewReplacement(view.value, before.value)) await holders.remove(delivery.job);
+    const stored = hasNewReplacement(view.value, before.value) && (await holders.inBackend(key))?.stored;
+    const holder = stored && jobIn(stored);
+    if (holder && isRetryOf(runOf(delivery.job), holder)) await holders.remove(holder);
     await nextJobs.advance(key, view);
   }
 
@@ -178,7 +181,7 @@ export class KeyRuns implements Feature {
     const view = await this.#arrive(job, key, applied);
     RECORD.set(delivery, view);
     if (view.value === null || delivery.isCompleted) return undefined;
-    if (retriesReplacedRun(view.value, job)) return this.#discardAsReplaced(job, key);
+    if (isRetryOf(view.value.replacedRun, job)) return this.#discardAsReplaced(job, key);
     const { sent } = view.value;
     // The undos of a cancelled job wait only while another job of the key runs.
     if (claimOf(delivery)?.isForUndo) return this.#ifHeldInRecord(job, sent, { waitsForParked: false });

@@ -54,6 +54,7 @@ import {
   type Holder,
   ownerOf,
   pushTimeOf,
+  runOf,
   standingOf,
   type KeyRule,
   type Contenders,
@@ -322,12 +323,12 @@ export class NextJobs {
   }
 
   /** An untracked job must still learn that it was replaced after the next job has been cancelled. */
-  async #markAsReplaced(key: string, { id, status, stored }: Holder): Promise<void> {
+  async #markAsReplaced(key: string, { status, stored }: Holder): Promise<void> {
     const job = status === null && stored && jobIn(stored);
     if (!job) return;
     // A job that was seen waiting, and could not be removed, has been reserved since.
     const serial = job.header.serial + (stored.state === 'reserved' ? 0 : 1);
-    await this.records.update(key, (state) => withReplacedRun(state, { id, serial }));
+    await this.records.update(key, (state) => withReplacedRun(state, { ...runOf(job), serial }));
   }
 
   /** A job with steps joins the record before it leaves the backend, so the backend is asked first. */

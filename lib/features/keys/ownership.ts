@@ -11,7 +11,7 @@ import {
   stateIn,
   type StatusView,
 } from '../tracking/index.js';
-import { type KeyRecord, type NextJob, RESERVED_MS, type SentJob } from './key-record.js';
+import { type NextJob, RESERVED_MS, type RunOfJob, type SentJob } from './key-record.js';
 
 /** A job that waits for a unique key, has it, or had it. */
 export interface Holder {
@@ -140,16 +140,17 @@ export function replaces(next: NextJob, status: JobRecord | null, pushedAt: numb
   return next.replaces && (status?.state !== 'cancelled' || pushedAt < (status.finishedAt ?? 0));
 }
 
+export function runOf({ id, body: { pushedAt }, header: { serial } }: QueuedJob): RunOfJob {
+  return { id, pushedAt, serial };
+}
+
 /**
- * Whether a delivery is the retry of the run that was replaced. A release and a reservation each raise the serial. The mark is
- * never removed, so it must not match after an operator's retry, which raises the serial further and resets the counters.
+ * Whether a job is the retry that follows a run. Its release and its next reservation each raise the serial. A job that an
+ * operator has retried does not count: its counters are 0 at first, and its serial is higher by the time they are not.
  */
-export function retriesReplacedRun({ replacedRun }: KeyRecord, { id, header }: QueuedJob): boolean {
-  return (
-    replacedRun?.id === id &&
-    header.serial <= replacedRun.serial + 2 &&
-    header.attempts + header.deferrals > 0
-  );
+export function isRetryOf(run: RunOfJob | undefined, { id, body, header }: QueuedJob): boolean {
+  if (run?.id !== id || run.pushedAt !== body.pushedAt) return false;
+  return header.serial <= run.serial + 2 && header.attempts + header.deferrals > 0;
 }
 
 /** Makes a push a duplicate for longer than its key has an owner. BullMQ's ids and deduplication are such rules. */

@@ -143,11 +143,15 @@ export const featureMutants: SourceMutants = {
     patches: [code('features/keys/ownership', 'isBatchCancelled || ', '')],
     caughtBy: caughtBy('keys/ownership', 'frees the keys of a cancelled batch for a join (tracked: true)'),
   },
-  'a job is retried after it was replaced': {
+  'a worker reports a retry of a job that was replaced': {
     patches: [code('features/keys/key-runs', 'job.body.batch || before === undefined', 'true')],
+    caughtBy: caughtBy('keys/cancelled-replacements', 'is not retried if that happens during its attempt'),
+  },
+  'a replaced job is retried at once after its replacement was cancelled': {
+    patches: [code('features/keys/key-runs', 'isRetryOf(view.value.replacedRun, job)', 'false')],
     caughtBy: caughtBy(
-      'keys/ordered-groups',
-      'keeps an untracked old job from its retry, even if the replacement is cancelled',
+      'keys/cancelled-replacements',
+      'is not retried if that happens just before its release, and it is delivered again at once',
     ),
   },
   'a job is redelivered and runs after it was replaced': {

@@ -41,7 +41,7 @@ describe.for([
       };
       await runNext();
     }
-    return { id, producer, push, runNext, runAll, replaceAndCancel, failWhileReplaced };
+    return { id, main, producer, push, runNext, runAll, replaceAndCancel, failWhileReplaced };
   }
 
   /** Lets `around` make the first settlement. */
@@ -57,6 +57,7 @@ describe.for([
     const site = await open();
     await site.failWhileReplaced();
     expect(await site.runAll()).toEqual(['old']);
+    expect(site.main.logged('job.cancelled')).toHaveLength(1);
   });
 
   it('is not retried if that happens just before its release, and it is delivered again at once', async () => {
@@ -87,5 +88,29 @@ describe.for([
     await site.failWhileReplaced(new FailJobException('No.'));
     expect(await site.producer.admin.failed.retry(site.id)).toBe('retried');
     expect(await site.runAll()).toEqual(['old', 'old', 'old']);
+  });
+
+  it('is not removed by a slow worker after an operator has retried it', async () => {
+    const intercept = atRelease(async (release) => {
+      const outcomes = await release();
+      await site.failWhileReplaced();
+      await site.producer.admin.failed.retry(site.id);
+      return outcomes;
+    });
+    const site = await open(intercept);
+    expect(await site.runAll()).toEqual(['old', 'old', 'old', 'old']);
+  });
+
+  it('gets all its attempts if its batch pushes it again', async () => {
+    const site = await open();
+    await site.runAll();
+    const batch = await site.producer.queue.batch([
+      { job: job('member'), ...where, uniqueKey: 'k', maxAttempts: 2 },
+    ]);
+    await site.failWhileReplaced(new FailJobException('No.'));
+    await site.runAll();
+    await site.producer.admin.failed.flush();
+    expect(await batch.retry()).toBe(1);
+    expect(await site.runAll()).toEqual(['old', 'old', 'member', 'member', 'member']);
   });
 });

@@ -169,17 +169,6 @@ describe.runIf(isTested('memory'))('a keyed job in an ordered group (memory)', (
   // An interceptor makes the requests separate.
   cases(async () => open(await memoryServers({ limits: LIMITS }), (_, call) => call()));
 
-  it('keeps an untracked old job from its retry, even if the replacement is cancelled', async () => {
-    const { main, queue, push, runAll } = open(await memoryServers({ limits: LIMITS }));
-    await main.queue.push(job('old'), { queue, group: 'g', uniqueKey: 'k', maxAttempts: 2 });
-    main.handler = async () => {
-      const [id] = await push(['plan']);
-      await main.queue.job(id).cancel();
-      throw new Error('No.');
-    };
-    expect(await runAll()).toEqual(['old']);
-  });
-
   it('can be replaced after it has joined a cancelled job', async () => {
     const { push, whileCancelled, runAll } = open(await memoryServers({ limits: LIMITS }));
     await whileCancelled(() => push(['join', 'a']).then(() => push(['plan', 'b'])));

@@ -281,7 +281,13 @@ describe('on a backend with unique keys', () => {
     const site = await openSite();
     await push(site, 'old', { maxAttempts: 3 });
     await site.servers.jobs.reserve(['default'], 1);
-    await push(site, 'new', REPLACE);
+    // The producer dies when the record has the replacement.
+    await new Promise<void>((died) => {
+      const doomed = site.process((name, call, args) =>
+        writesKey(name, args) ? call().then(() => (died(), never)) : call(),
+      );
+      void push(doomed, 'new', REPLACE);
+    });
     site.jump(11);
     await site.main.worker().processNext(1);
     expect(await site.runAll()).toEqual(['new']);

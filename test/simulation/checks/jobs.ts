@@ -169,7 +169,9 @@ function* statusesAgree(ledger: Ledger, job: Job) {
       !job.results.some((each) => each.at <= at && (each.value === result || job.isBullMq))
     )
       yield broken`wrong-result: ${job} has a result that its handler has not returned.`;
-    if (state === 'cancelled' && job.isAccepted && !mayBeRemoved(ledger, job, at))
+    // A removal that no longer finds a failed job on a broker cancels it, in case it is being retried.
+    const isAutoRemoved = ledger.isBroker && before === 'failed' && job.plan.options.removeOnFail;
+    if (state === 'cancelled' && job.isAccepted && !isAutoRemoved && !mayBeRemoved(ledger, job, at))
       yield broken`cancelled-without-cause: ${job} was cancelled, although nobody asked for that.`;
   }
 }
