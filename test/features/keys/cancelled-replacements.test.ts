@@ -1,21 +1,16 @@
 // An untracked job has no status in which a replacement could mark it. It must stay replaced if that replacement is cancelled.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
-import { FeatureFixture, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
+import { FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
 import { job } from '../../support/site.js';
-import { useVirtualTime } from '../../support/time.js';
+import { describeOnEachStore, type OpenStore } from '../groups/stores.js';
+import { LIMITS } from './database.js';
 
-useVirtualTime();
-
-const LIMITS = { ordered: { perGroup: { concurrency: 1, ordered: true } } };
-
-describe.for([
-  ['a queue', { queue: 'default' }],
-  ['an ordered group', { queue: 'ordered', group: 'g' }],
-] as const)('an untracked job in %s whose replacement is cancelled', ([, where]) => {
+function cases(openStore: OpenStore, where: { queue: string; group?: string }): void {
   /** Pushes the job "old", whose attempts fail. `intercept` sees the requests of its worker. */
   async function open(intercept?: Interceptor) {
-    const servers = await memoryServers({ limits: LIMITS });
+    const { backend } = await openStore(LIMITS);
+    const servers = { jobs: backend, state: backend };
     const producer = new FeatureFixture(servers, { limits: LIMITS });
     const main = new FeatureFixture(servers, { limits: LIMITS, intercept });
     onTestFinished(async () => void (await Promise.all([producer.stop(), main.stop()])));
@@ -112,5 +107,12 @@ describe.for([
     await site.producer.admin.failed.flush();
     expect(await batch.retry()).toBe(1);
     expect(await site.runAll()).toEqual(['old', 'old', 'member', 'member', 'member']);
+  });
+}
+
+describeOnEachStore('an untracked job whose replacement is cancelled', (openStore) => {
+  cases(openStore, { queue: 'default' });
+  describe('in an ordered group', () => {
+    cases(openStore, { queue: 'ordered', group: 'g' });
   });
 });
