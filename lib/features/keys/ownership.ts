@@ -145,12 +145,13 @@ export function runOf({ id, body: { pushedAt }, header: { serial } }: QueuedJob)
 }
 
 /**
- * Whether a job is the retry that follows a run. Its release and its next reservation each raise the serial. A job that an
- * operator has retried does not count: its counters are 0 at first, and its serial is higher by the time they are not.
+ * Whether a job is the retry that follows a run. That takes up to three transitions: it is released, becomes ready and is
+ * reserved. A job that an operator has retried does not count. Its counters are 0 until it has made at least four: it is
+ * retried, reserved, returned and reserved again.
  */
 export function isRetryOf(run: RunOfJob | undefined, { id, body, header }: QueuedJob): boolean {
   if (run?.id !== id || run.pushedAt !== body.pushedAt) return false;
-  return header.serial <= run.serial + 2 && header.attempts + header.deferrals > 0;
+  return header.serial <= run.serial + 3 && header.attempts + header.deferrals > 0;
 }
 
 /** Makes a push a duplicate for longer than its key has an owner. BullMQ's ids and deduplication are such rules. */

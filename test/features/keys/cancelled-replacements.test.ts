@@ -3,13 +3,13 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
 import { FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
 import { job } from '../../support/site.js';
-import { describeOnEachStore, type OpenStore } from '../groups/stores.js';
+import { describeOnEachStore, LEASE_SECONDS, type OpenStore } from '../groups/stores.js';
 import { LIMITS } from './database.js';
 
 function cases(openStore: OpenStore, where: { queue: string; group?: string }): void {
   /** Pushes the job "old", whose attempts fail. `intercept` sees the requests of its worker. */
   async function open(intercept?: Interceptor) {
-    const { backend } = await openStore(LIMITS);
+    const { backend, advance } = await openStore(LIMITS);
     const servers = { jobs: backend, state: backend };
     const producer = new FeatureFixture(servers, { limits: LIMITS });
     const main = new FeatureFixture(servers, { limits: LIMITS, intercept });
@@ -36,7 +36,18 @@ function cases(openStore: OpenStore, where: { queue: string; group?: string }): 
       };
       await runNext();
     }
-    return { id, main, producer, push, runNext, runAll, replaceAndCancel, failWhileReplaced };
+    return {
+      id,
+      backend,
+      advance,
+      main,
+      producer,
+      push,
+      runNext,
+      runAll,
+      replaceAndCancel,
+      failWhileReplaced,
+    };
   }
 
   /** Lets `around` make the first settlement. */
@@ -83,6 +94,15 @@ function cases(openStore: OpenStore, where: { queue: string; group?: string }): 
     await site.failWhileReplaced(new FailJobException('No.'));
     expect(await site.producer.admin.failed.retry(site.id)).toBe('retried');
     expect(await site.runAll()).toEqual(['old', 'old', 'old']);
+  });
+
+  it("survives a crash after an operator's retry", async () => {
+    const site = await open();
+    await site.failWhileReplaced(new FailJobException('No.'));
+    await site.producer.admin.failed.retry(site.id);
+    expect(await site.backend.reserve([where.queue], 1)).toHaveLength(1);
+    await site.advance(LEASE_SECONDS + 1);
+    expect(await site.runAll()).toEqual(['old', 'old']);
   });
 
   it('is not removed by a slow worker after an operator has retried it', async () => {
