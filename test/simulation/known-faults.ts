@@ -3,7 +3,11 @@
 import type { Job, Ledger } from './ledger.js';
 
 /** Each is `rules: tags`. It covers a violation of one of the rules whose jobs have all of the tags. `a|b` means either. */
-export const KNOWN_FAULTS: Record<string, string> = {};
+export const KNOWN_FAULTS: Record<string, string> = {
+  // `retryAllFailed()` in lib/features/keys/failed-jobs.ts takes each key twice. If a replacement arrives in between, the job is
+  // not retried, and stays listed in the key's record until `RESERVED_MS` have passed. Seed 1450667750 shows it.
+  'retryAll() delays a replacement by ten seconds': 'not-prompt: broker replace retried-key',
+};
 
 /** What a job has been through. */
 function tagsOf(ledger: Ledger, job: Job) {
