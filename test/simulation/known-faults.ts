@@ -7,6 +7,9 @@ export const KNOWN_FAULTS: Record<string, string> = {
   // `retryAllFailed()` in lib/features/keys/failed-jobs.ts takes each key twice. If a replacement arrives in between, the job is
   // not retried, and stays listed in the key's record until `RESERVED_MS` have passed. Seed 1450667750 shows it.
   'retryAll() delays a replacement by ten seconds': 'not-prompt: broker replace retried-key',
+  // `NextJobs.#write()` in lib/features/keys/next-jobs.ts lets a push wait for a holder that has ended but is not settled. If that
+  // holder leaves first, another push can take the key in the backend without changing the record. Seed 1322422136 shows it.
+  'two pushes both follow a job that is just ending': 'holder-not-found: one-server tied-pushes',
 };
 
 /** What a job has been through. */
@@ -18,6 +21,11 @@ function tagsOf(ledger: Ledger, job: Job) {
     rivals.some(
       (other) => !other.tags.has('replace') && other.storedAt > push.at && other.storedAt < storedAt,
     );
+  const isTied = (other: Job) =>
+    other !== job &&
+    other.isAccepted &&
+    other.push.at <= job.push.endedAt &&
+    job.push.at <= other.push.endedAt;
   const isInterrupted = ({ type, process, at, endedAt }) =>
     type !== 'result' && ledger.wasHeldUp(process, at, endedAt, 1_000);
   return [
@@ -35,6 +43,9 @@ function tagsOf(ledger: Ledger, job: Job) {
       pushes.some((each) => each.class !== 'steps') &&
       'mixed-key',
     rivals.some((each) => each.plan.options.onDuplicate && isOvertaken(each)) && 'overtaken',
+    rivals.some(isTied) &&
+      rivals.some((each) => each.hasStatus && each.storedAt < job.push.at) &&
+      'tied-pushes',
   ];
 }
 
