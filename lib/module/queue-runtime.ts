@@ -10,10 +10,10 @@ import {
 import { DemandMeter } from '../features/demand/index.js';
 import type { JobDefinition } from '../jobs/index.js';
 import {
-  type CaptureMetadata,
   ConnectionDirectory,
   DEFAULT_CONNECTION,
   errorText,
+  type MetadataSource,
   type QueueConnection,
   type QueueConnectionOptions,
   type QueueReporter,
@@ -27,7 +27,7 @@ import { WorkerGroup } from './worker/worker-group.js';
 
 export interface RuntimeSettings {
   readonly connections: readonly string[];
-  readonly captureMetadata: CaptureMetadata | undefined;
+  readonly captureMetadata: MetadataSource | undefined;
   readonly telemetry: QueueTelemetry | undefined;
 }
 

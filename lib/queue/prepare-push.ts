@@ -39,13 +39,8 @@ import {
   unstableSchemaWarning,
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
-import {
-  hasOptions,
-  mergeMetadata,
-  parseEntryOptions,
-  type PushEntry,
-  type PushOptions,
-} from './push-options.js';
+import { withCaptured } from './captured-metadata.js';
+import { hasOptions, parseEntryOptions, type PushEntry, type PushOptions } from './push-options.js';
 import { carrierOf } from './telemetry.js';
 
 type Metadata = Readonly<Record<string, string>>;
@@ -176,7 +171,7 @@ export function checkPush(
     metadata:
       previous !== undefined && previous.options.metadata === options.metadata
         ? previous.metadata
-        : mergeMetadata(call, captured, options.metadata),
+        : withCaptured(call, captured, options.metadata),
     track:
       trackingOf(options, definition, backend) ?? (isKeyInStateStore ? { isTemporary: true } : undefined),
     group: (options.group === undefined ? groupOf(definition, job) : options.group)?.toString(),

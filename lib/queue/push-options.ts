@@ -203,7 +203,12 @@ export function parseEntryOptions(
   if (own.runAt !== undefined) delete options['delaySeconds'];
   if (own.delaySeconds !== undefined) delete options['runAt'];
   for (const [key, value] of Object.entries(own)) if (value !== undefined) options[key] = value;
-  if (own.metadata !== undefined) options['metadata'] = mergeMetadata(call, defaults.metadata, own.metadata);
+  // The two may be too large only together.
+  if (own.metadata !== undefined)
+    options['metadata'] = parseArgument(`${call}: metadata`, METADATA, {
+      ...defaults.metadata,
+      ...own.metadata,
+    });
   if (defaults.transaction !== undefined) assertSameTransaction(call, options, defaults.transaction);
   return options;
 }
@@ -222,12 +227,6 @@ export function assertKnownOptions(
   throw new Exception(
     `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, offered)} The options are ${offered.join(', ')}.`,
   );
-}
-
-/** The result is validated, because the parts may be too large only together. */
-export function mergeMetadata(call: string, base: PushOptions['metadata'], own: PushOptions['metadata']) {
-  if (base === undefined && own === undefined) return {};
-  return parseArgument(`${call}: metadata`, METADATA, { ...base, ...own });
 }
 
 /** One call is one write to the backend, so it cannot be inside a transaction for only some of its jobs. */

@@ -11,6 +11,7 @@ import {
 } from '../contract/index.js';
 import type { JobTemplate, NewRecords } from '../state/index.js';
 import { encodeAll } from './call-limits.js';
+import { captureFrom, type MetadataSource } from './captured-metadata.js';
 import type { Feature } from './feature.js';
 import {
   type CheckedPush,
@@ -25,9 +26,6 @@ import type { PushSpans, TelemetryGuard } from './telemetry.js';
 /** The limits of `pushMany` on a backend that stores all entries atomically. */
 const MAX_ENTRIES = 10_000;
 const MAX_BYTES = 8 * 1_024 * 1_024;
-
-/** Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. */
-export type CaptureMetadata = () => Readonly<Record<string, string>> | undefined;
 
 /** A place from which a job that has not started can be removed. */
 export type WaitingJobs = Pick<BrowsingBackend, 'findJob' | 'removeJob' | 'rescheduleJob'>;
@@ -71,9 +69,9 @@ export class Pusher {
   readonly #backend: QueueBackend;
   readonly #telemetry: TelemetryGuard;
   readonly #hooks: readonly Feature[];
-  readonly #captureMetadata: CaptureMetadata | undefined;
+  readonly #captureMetadata: MetadataSource | undefined;
 
-  constructor(connection: JobWriter, telemetry: TelemetryGuard, hooks: Feature[], capture?: CaptureMetadata) {
+  constructor(connection: JobWriter, telemetry: TelemetryGuard, hooks: Feature[], capture?: MetadataSource) {
     this.#connection = connection;
     this.#backend = connection.backend;
     this.#telemetry = telemetry;
@@ -82,7 +80,7 @@ export class Pusher {
   }
 
   check(requests: readonly PushRequest[]): CheckedPush[] {
-    const captured = this.#captureMetadata?.();
+    const captured = captureFrom(this.#captureMetadata, this.#connection);
     let previous: CheckedPush | undefined;
     return requests.map((request) => (previous = checkPush(request, this.#connection, captured, previous)));
   }
@@ -90,7 +88,7 @@ export class Pusher {
   /** `store` replaces that of the connection. */
   push(request: PushRequest, store?: StoreJobs): Promise<string | null> {
     return this.storeOne(
-      [checkPush(request, this.#connection, this.#captureMetadata?.())],
+      [checkPush(request, this.#connection, captureFrom(this.#captureMetadata, this.#connection))],
       encodePush,
       store,
     );

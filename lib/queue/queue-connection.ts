@@ -38,16 +38,10 @@ import type { JobRegistry } from '../jobs/index.js';
 import type { CommittedPush } from '../state/index.js';
 import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
+import type { MetadataSource } from './captured-metadata.js';
 import { Chains } from './chains.js';
 import type { Feature, JobEnd } from './feature.js';
-import {
-  type CaptureMetadata,
-  type CommitOptions,
-  type KeyedWriter,
-  Pusher,
-  type Staging,
-  type WaitingJobs,
-} from './pusher.js';
+import { type CommitOptions, type KeyedWriter, Pusher, type Staging, type WaitingJobs } from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -74,7 +68,7 @@ export interface QueueConnectionOptions {
   readonly name: string;
   readonly backend: QueueBackend;
   readonly reporter: QueueReporter;
-  readonly captureMetadata?: CaptureMetadata | undefined;
+  readonly captureMetadata?: MetadataSource | undefined;
   readonly telemetry?: QueueTelemetry | undefined;
   /** Returns the application's job classes. The CLI has none. */
   readonly registry?: () => JobRegistry;

@@ -3,7 +3,6 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 export const TENANT = 'x-tenant-id';
 export const currentTenant = new AsyncLocalStorage<string>();
 
-export function captureTenant(): Record<string, string> {
-  const tenant = currentTenant.getStore();
-  return tenant === undefined ? {} : { [TENANT]: tenant };
+export function captureTenant(): Record<string, string | undefined> {
+  return { [TENANT]: currentTenant.getStore() };
 }
