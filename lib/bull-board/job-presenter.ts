@@ -119,7 +119,10 @@ export class JobPresenter {
       ...(job.group === undefined ? {} : { group: { id: job.group } }),
       ...stateDetails,
       ...(definition === null
-        ? { class: 'Not registered in this application, so all arguments are redacted.' }
+        ? {
+            class:
+              'Not registered in this application, so all arguments are redacted. Add it to provideJobs(…).',
+          }
         : {}),
       ...(this.#showMetadata ? { metadata: truncate(job.metadata, this.#maxTextLength) } : {}),
     };

@@ -40,7 +40,10 @@ export interface QueueDashboardOptions<Request = unknown> {
   userOf?(request: Request): string | undefined;
   /** The connections to show. Defaults to all. */
   readonly connections?: readonly string[];
-  /** Shows the arguments of jobs whose class is not registered here, although they may be sensitive. Defaults to false. */
+  /**
+   * Shows the arguments of jobs whose class is not registered here, including sensitive ones. Prefer to register the classes
+   * with `provideJobs()`, which keeps those redacted. Defaults to false.
+   */
   readonly showArgs?: boolean;
   /** How long a page waits for a server, in milliseconds. Defaults to 5000. */
   readonly timeoutMs?: number;

@@ -6,8 +6,8 @@ import { listJob } from '../jobs/scope/index.js';
 
 /**
  * Registers jobs as providers: `providers: [Mailer, ...provideJobs(SendWelcomeEmail)]`. The parameters of `handle()` and of
- * an `@OnJobFailed()` method are resolved in this module, and boot fails if one cannot be. Only a worker needs this.
- * Pushing needs only the job class, and `@JobHandler()` registers its job itself.
+ * an `@OnJobFailed()` method are resolved in this module, and boot fails if one cannot be. `@JobHandler()` registers its
+ * job itself. Pushing needs only the job class, but a dashboard shows the arguments only of registered jobs.
  *
  * @throws JobDeclarationException for a class that is undefined or lacks `@Job()`
  * @publicApi

@@ -14,3 +14,4 @@ export * from './stalled.js';
 export * from './stuck-steps.js';
 export * from './wait-reasons.js';
 export * from './start-history.js';
+export * from './missing-args.js';

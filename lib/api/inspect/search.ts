@@ -20,6 +20,7 @@ import {
 import { knownQueues } from './known-queues.js';
 import type { ListedJob } from './list-readers.js';
 import { locate, summaryOfLocated } from './locate.js';
+import { whyNoArgs } from './missing-args.js';
 import { mergeNewest } from './newest-first.js';
 import { scan } from './scan.js';
 
@@ -200,7 +201,10 @@ async function readMatches<Result extends { readonly found: readonly unknown[] }
   const withLostErrors = new Set(wantsErrors && mayMissJobs ? queues : []);
   const isMatch = ({ job }: ListedJob): boolean => {
     if (query.queues?.includes(job.queue) === false) return false;
-    if (query.text !== undefined && job.args === null && job.name !== null) notes.add(whyNoArgs(job));
+    if (query.text !== undefined && job.args === null && job.name !== null) {
+      for (const reason of whyNoArgs(connection, job, query.showArgs))
+        notes.add(`The arguments of some jobs were not searched. ${reason}`);
+    }
     if (wantsErrors && isRetrying(job) && !job.error) withLostErrors.add(job.queue);
     return isSelected(job, query);
   };
@@ -258,10 +262,4 @@ export async function lostErrors(
           `An attempt of ${each.name} in "${queue}" failed ${formatWhen(new Date(each.at))} with ${each.error}`,
       ),
   ];
-}
-
-function whyNoArgs({ state }: JobSummary): string {
-  return state === 'succeeded' || state === 'cancelled'
-    ? 'The arguments of some finished jobs were not searched. They are kept only with `track: { args: true }`.'
-    : 'The arguments of some jobs were not searched, because this process cannot tell which are sensitive. Use showArgs or --show-args.';
 }

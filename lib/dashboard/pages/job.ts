@@ -5,6 +5,7 @@ import {
   START_OUTCOMES,
   startNotes,
   stateNameOf,
+  whyNoArgs,
 } from '../../api/index.js';
 import type { JobStart, StartOutcome } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
@@ -55,7 +56,7 @@ function readJob(visit: Visit) {
     // The cache must not keep megabytes of arguments.
     return {
       job: found.job && { ...found.job, args: null },
-      values: found.job && valuesOf(found.job),
+      values: found.job && valuesOf(visit, found.job),
       unknowns: found.notes,
     };
   });
@@ -169,19 +170,12 @@ function notFound({ params }: Visit, unknowns: readonly string[]): Page {
   };
 }
 
-function valuesOf({
-  name,
-  state,
-  args,
-  metadata,
-  result,
-  finishedAt,
-  progress: reported,
-}: ExplainedJob): Content {
+function valuesOf({ site, settings }: Visit, job: ExplainedJob): Content {
+  const { name, state, args, metadata, result, progress: reported } = job;
   const whyHidden =
     name === null
       ? 'The stored job cannot be decoded. It is hidden, because it may contain secrets.'
-      : `${finishedAt ? 'A finished job keeps its arguments only with `track: { args: true }`.' : 'Arguments cannot be read while a job is in RabbitMQ or SQS, or not yet in its queue.'} If this process does not know the job class, it hides all arguments unless you set \`showArgs\` or \`--show-args\`.`;
+      : whyNoArgs(site.connection, job, settings.showArgs).join(' ');
   return [
     card('Arguments', args === null ? empty(whyHidden) : json(args)),
     Object.keys(metadata).length > 0 && card('Metadata', json(metadata)),
