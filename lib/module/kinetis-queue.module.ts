@@ -6,12 +6,12 @@ import { didYouMean } from '../internal/near-miss.js';
 import { installedVersion } from '../internal/peer.js';
 import { invalid } from './connections.js';
 import { applicationFactories, environmentNames } from './environment-connections.js';
+import { WORKER_SETTING } from './queue-application.js';
 import {
   CONNECTION_FACTORIES,
   CONNECTIONS_CLASS,
   exportedTokens,
   queueProviders,
-  WORKER_SETTING,
 } from './queue-providers.js';
 import type {
   QueueConnectionsFactory,

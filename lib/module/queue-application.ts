@@ -27,6 +27,7 @@ import {
   listenersOf,
   methodWarnings,
   NestDeliveryScopes,
+  untilProvidersExist,
 } from '../jobs/scope/index.js';
 import type { QueueConnection, QueueConnectionOptions } from '../queue/index.js';
 import {
@@ -43,7 +44,7 @@ import { mikroOrmContext } from './mikro-orm-context.js';
 import type { IsolationOptions } from './queue-module-options.js';
 import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
-import { NestWorkerLogger } from './worker/default-logger.js';
+import { hasTestingLogger, NestWorkerLogger } from './worker/default-logger.js';
 import { createChildPool } from './worker/isolation.js';
 import { isWorkerProcess } from './worker/shutdown-order.js';
 
@@ -51,6 +52,11 @@ import { isWorkerProcess } from './worker/shutdown-order.js';
 const TABLE_CHECK_DELAY_MS = 200;
 /** An application may enable its shutdown hooks just after its boot, which starts the worker. */
 const HOOK_CHECK_DELAY_MS = 500;
+/** An application may push just before it calls `init()`. A test that waits for its job usually times out after 5 seconds. */
+const START_CHECK_DELAY_MS = 3_000;
+
+/** An object with the option `worker`, which may come from a factory. */
+export const WORKER_SETTING = Symbol('kinetis-queue:worker-setting');
 
 export interface QueueApplicationSettings extends RuntimeSettings {
   /** True if environment variables configure the connections. */
@@ -73,12 +79,15 @@ export class QueueApplication
   implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
 {
   readonly children: ChildPool;
+  /** A testing helper runs the jobs, so they need no worker. */
+  isRunByTest = false;
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
   readonly #schedules: readonly DeclaredSchedule[];
   #jobs: ApplicationJobs | null = null;
   #tableCheck: NodeJS.Timeout | undefined;
   #hookCheck: NodeJS.Timeout | undefined;
+  #expectsStart = false;
 
   constructor(moduleRef: ModuleRef, settings: QueueApplicationSettings) {
     super(settings, new Logger('KinetisQueue'), new NestWorkerLogger());
@@ -94,6 +103,15 @@ export class QueueApplication
   /** Read this only after all providers exist, because handlers depend on them. */
   get jobs(): ApplicationJobs {
     return (this.#jobs ??= this.#discover());
+  }
+
+  /** The module's option `worker`. Read this only after all providers exist. */
+  get workerOption(): unknown {
+    return this.resolve<{ readonly worker: unknown }>(WORKER_SETTING).worker;
+  }
+
+  get hasWorkerOption(): boolean {
+    return [this.workerOption].flat().some(Boolean);
   }
 
   async onModuleInit(): Promise<void> {
@@ -129,7 +147,8 @@ export class QueueApplication
 
   override connectionOptions(name: string, backend: QueueBackend): QueueConnectionOptions {
     if (isIsolatedProcess()) forwardToWorker(backend, name);
-    return super.connectionOptions(name, backend);
+    const onPush = backend.capabilities.delivers ? () => this.#expectStart() : undefined;
+    return { ...super.connectionOptions(name, backend), onPush };
   }
 
   protected resolve<T>(token: unknown): T {
@@ -158,6 +177,25 @@ export class QueueApplication
       listeners,
       middleware: findMiddleware(this.#modules, this.settings.middleware),
     };
+  }
+
+  /** A factory provider may push, and the other factories of that boot may take any time, so the delay begins after them. */
+  #expectStart(): void {
+    if (!this.workers.awaitsInit || this.#expectsStart) return;
+    this.#expectsStart = true;
+    void untilProvidersExist(this.#modules).then((exist) => {
+      if (exist && this.workers.runsJobs)
+        setTimeout(() => this.#warnOfMissingInit(), START_CHECK_DELAY_MS).unref();
+    });
+  }
+
+  #warnOfMissingInit(): void {
+    if (!this.workers.awaitsInit || this.isRunByTest || !this.hasWorkerOption) return;
+    const warning =
+      'Jobs were pushed, but the worker has not started, because the application is not initialized yet. Call ' +
+      '`await app.init()` in a hybrid application that does not call listen(), and after compile() in a test.';
+    if (hasTestingLogger()) process.emitWarning(warning, 'KinetisQueueWarning');
+    else this.logger.warn(warning);
   }
 
   /** A worker checks its own tables. Other errors, such as an outage, are reported by the first call that meets them. */

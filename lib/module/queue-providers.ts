@@ -3,7 +3,7 @@ import { ModuleRef } from '@nestjs/core';
 import { ClearableQueue, Queue, QueueAdmin, QueueConsumer, QueueSchedules } from '../api/index.js';
 import { jobDeliveryProvider, scopeProbeProviders } from '../jobs/scope/index.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/index.js';
-import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
+import { QueueApplication, type QueueApplicationSettings, WORKER_SETTING } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
 import { QueueWorkers } from './worker/queue-workers.js';
 
@@ -15,9 +15,6 @@ export const CONNECTIONS_CLASS = Symbol('kinetis-queue:connections-class');
 
 /** The options of the module, other than its backends. */
 export const QUEUE_SETTINGS = Symbol('kinetis-queue:settings');
-
-/** An object with the option `worker`, which may come from a factory. */
-export const WORKER_SETTING = Symbol('kinetis-queue:worker-setting');
 
 /** The providers that `forRoot()` and `forRootAsync()` have in common. */
 export function queueProviders(settings: QueueApplicationSettings): Provider[] {

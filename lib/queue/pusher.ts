@@ -63,35 +63,37 @@ export interface JobWriter extends PushTarget {
   store(jobs: readonly NewJob[], options?: CommitOptions): Promise<readonly StoreOutcome[]>;
 }
 
+export interface PusherOptions {
+  readonly captureMetadata?: MetadataSource | undefined;
+  /** Called at the start of every kind of push. */
+  readonly onPush?: (() => void) | undefined;
+}
+
 /** Checks, serializes and stores jobs on one connection. */
 export class Pusher {
   readonly #connection: JobWriter;
   readonly #backend: QueueBackend;
   readonly #telemetry: TelemetryGuard;
   readonly #hooks: readonly Feature[];
-  readonly #captureMetadata: MetadataSource | undefined;
+  readonly #options: PusherOptions;
 
-  constructor(connection: JobWriter, telemetry: TelemetryGuard, hooks: Feature[], capture?: MetadataSource) {
+  constructor(connection: JobWriter, telemetry: TelemetryGuard, hooks: Feature[], options: PusherOptions) {
     this.#connection = connection;
     this.#backend = connection.backend;
     this.#telemetry = telemetry;
     this.#hooks = hooks;
-    this.#captureMetadata = capture;
+    this.#options = options;
   }
 
   check(requests: readonly PushRequest[]): CheckedPush[] {
-    const captured = captureFrom(this.#captureMetadata, this.#connection);
+    const captured = this.#begin();
     let previous: CheckedPush | undefined;
     return requests.map((request) => (previous = checkPush(request, this.#connection, captured, previous)));
   }
 
   /** `store` replaces that of the connection. */
   push(request: PushRequest, store?: StoreJobs): Promise<string | null> {
-    return this.storeOne(
-      [checkPush(request, this.#connection, captureFrom(this.#captureMetadata, this.#connection))],
-      encodePush,
-      store,
-    );
+    return this.storeOne([checkPush(request, this.#connection, this.#begin())], encodePush, store);
   }
 
   /** Stores the first of `pushes`. `encode` may put the others into its body. */
@@ -135,6 +137,12 @@ export class Pusher {
       () => jobs,
       (outcomes) => outcomes,
     );
+  }
+
+  /** Returns the captured metadata of a call. */
+  #begin(): ReturnType<typeof captureFrom> {
+    this.#options.onPush?.();
+    return captureFrom(this.#options.captureMetadata, this.#connection);
   }
 
   /** Every push goes through here. Its spans end with the error that the caller gets, whichever phase threw it. */

@@ -38,10 +38,16 @@ import type { JobRegistry } from '../jobs/index.js';
 import type { CommittedPush } from '../state/index.js';
 import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
-import type { MetadataSource } from './captured-metadata.js';
 import { Chains } from './chains.js';
 import type { Feature, JobEnd } from './feature.js';
-import { type CommitOptions, type KeyedWriter, Pusher, type Staging, type WaitingJobs } from './pusher.js';
+import {
+  type CommitOptions,
+  type KeyedWriter,
+  Pusher,
+  type PusherOptions,
+  type Staging,
+  type WaitingJobs,
+} from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -64,11 +70,10 @@ export interface QueueReporter {
   error(message: string, error?: unknown): void;
 }
 
-export interface QueueConnectionOptions {
+export interface QueueConnectionOptions extends PusherOptions {
   readonly name: string;
   readonly backend: QueueBackend;
   readonly reporter: QueueReporter;
-  readonly captureMetadata?: MetadataSource | undefined;
   readonly telemetry?: QueueTelemetry | undefined;
   /** Returns the application's job classes. The CLI has none. */
   readonly registry?: () => JobRegistry;
@@ -109,7 +114,7 @@ export class QueueConnection implements ObservedConnection {
   #state: StateClient | null = null;
 
   constructor(options: QueueConnectionOptions) {
-    const { name, backend, reporter, captureMetadata, telemetry, features } = options;
+    const { name, backend, reporter, telemetry, features } = options;
     this.name = name;
     this.backend = backend;
     this.reporter = reporter;
@@ -127,7 +132,7 @@ export class QueueConnection implements ObservedConnection {
     const chains = new Chains(this.telemetry, () => nowOn(backend));
     this.features = [...(features?.(this) ?? []), chains];
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
-    this.pusher = new Pusher(this, this.telemetry, pushHooks, captureMetadata);
+    this.pusher = new Pusher(this, this.telemetry, pushHooks, options);
     this.settler = new Settler(this, chains);
     this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
   }

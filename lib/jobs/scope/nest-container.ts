@@ -43,6 +43,15 @@ export function isStatic(wrapper: ProviderWrapper): boolean {
   return !wrapper.isTransient && wrapper.isDependencyTreeStatic();
 }
 
+/** Waits until Nest has created every provider. Resolves with false if one failed, which ends the boot. */
+export async function untilProvidersExist(modules: ModulesContainer): Promise<boolean> {
+  const wrappers = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
+  const errors = await Promise.all(
+    wrappers.map(async ({ settlementSignal }) => settlementSignal?.asPromise()),
+  );
+  return !errors.some(Boolean);
+}
+
 /** Whether the provider has one instance for each tenant. */
 export function isDurable(wrapper: ProviderWrapper): boolean {
   return !wrapper.isTransient && wrapper.isDependencyTreeDurable();

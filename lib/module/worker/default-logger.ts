@@ -121,3 +121,8 @@ class Nest10JsonLogger extends ConsoleLogger {
     if (stack) this.printMessages([stack], '', 'error', 'stderr');
   }
 }
+
+/** `Test.createTestingModule()` installs a logger that hides warnings, unless the test sets another. */
+export function hasTestingLogger(): boolean {
+  return Object(Reflect.get(Logger, 'staticInstanceRef')).constructor?.name === 'TestingLogger';
+}

@@ -13,8 +13,7 @@ import {
   readWorkerEnvironment,
 } from '../configuration/worker-options.js';
 import { invalid } from '../connections.js';
-import { QueueApplication } from '../queue-application.js';
-import { WORKER_SETTING } from '../queue-providers.js';
+import { QueueApplication, WORKER_SETTING } from '../queue-application.js';
 import { planWorkers } from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
 import {

@@ -36,6 +36,11 @@ export class WorkerGroup {
     return this.failure ?? (this.#phase === 'closing' ? this.#lastResult : null);
   }
 
+  /** Nest has called no lifecycle hook yet. */
+  get awaitsInit(): boolean {
+    return this.#phase === 'creating';
+  }
+
   get running(): boolean {
     return this.isConfigured && this.result === null;
   }

@@ -16,13 +16,16 @@ import { Debouncer } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { quoted } from '../../module/connections.js';
 import { allFeatures, linkConnections } from '../../module/features.js';
-import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
+import {
+  QueueApplication,
+  type QueueApplicationSettings,
+  WORKER_SETTING,
+} from '../../module/queue-application.js';
 import {
   CONNECTION_FACTORIES,
   CONNECTIONS_CLASS,
   facadesOf,
   QUEUE_SETTINGS,
-  WORKER_SETTING,
 } from '../../module/queue-providers.js';
 import {
   ConnectionDirectory,

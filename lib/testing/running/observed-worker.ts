@@ -29,7 +29,9 @@ export interface ApplicationUnderTest {
 /** `what` begins the error message if the application has no queues. */
 export function applicationOf(app: ApplicationUnderTest, what: string): QueueApplication {
   try {
-    return app.get(QueueApplication, { strict: false }) as QueueApplication;
+    const application = app.get(QueueApplication, { strict: false }) as QueueApplication;
+    application.isRunByTest = true;
+    return application;
   } catch (cause) {
     throw new QueueConfigurationException(
       `${what}: the application has no queues. Pass an application or testing module that imports KinetisQueueModule.`,
