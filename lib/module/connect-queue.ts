@@ -13,6 +13,7 @@ import { QueueRuntime } from './queue-runtime.js';
 import type { HostDependencies } from './worker/build-worker.js';
 import { defaultLogger, NestWorkerLogger } from './worker/default-logger.js';
 import { QueueWorkers } from './worker/queue-workers.js';
+import type { ManagedWorker } from './worker/running-worker.js';
 
 /**
  * Options of `connectQueue()`.
@@ -123,11 +124,11 @@ class StandaloneRuntime extends QueueRuntime {
     this.assertConnection(definition);
     this.assertStateStore(definition);
     const { queue } = definition;
-    const connection = definition.connection ?? DEFAULT_CONNECTION;
-    const isNewQueue = jobsOn(this.jobs.registry, connection).every((job) => job.queue !== queue);
+    const hasJobOn = ({ connection, defaultConnection }: ManagedWorker): boolean =>
+      jobsOn(this.jobs.registry, connection, defaultConnection).some((job) => job.queue === queue);
+    const withoutQueue = this.workers.all().filter((worker) => worker.followsJobs && !hasJobOn(worker));
     this.#handlers.add(definition, handler, options);
-    for (const worker of this.workers.all()) {
-      if (!isNewQueue || !worker.followsJobs || worker.connection !== connection) continue;
+    for (const worker of withoutQueue.filter(hasJobOn)) {
       worker
         .watch(queue)
         .catch((error: unknown) =>

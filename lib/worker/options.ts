@@ -21,6 +21,8 @@ export interface WorkerOptions extends LiveOptions {
   readonly name: string;
   /** The user gave no list of queues, so their order is not a priority. */
   readonly queuesTakeTurns?: boolean;
+  /** The connection on which it expects the jobs that name none. Defaults to `default`. */
+  readonly defaultConnection?: string;
   /** The most jobs that may be reserved beyond the free slots. */
   readonly prefetch?: number;
   readonly maxAttempts: number;

@@ -143,7 +143,7 @@ export class QueueWorker {
       onInternalError: (error) => this.#fail('storing the outcome of a job caused an internal error', error),
     };
     this.#setPrefetch();
-    warnOfChunksUnderRates(dependencies, options.queues, log);
+    warnOfChunksUnderRates(dependencies, options, log);
   }
 
   /** For health checks. */

@@ -14,7 +14,6 @@ import { InFlight } from '../../internal/in-flight.js';
 import { uniqueText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
-  DEFAULT_CONNECTION,
   DeliveryData,
   endsJob,
   errorText,
@@ -28,7 +27,7 @@ import {
   summaryOf,
   type Verdict,
 } from '../../queue/index.js';
-import type { WorkerContext } from '../../worker/index.js';
+import { jobsOn, type WorkerContext } from '../../worker/index.js';
 import { Claim, type ClaimOptions, SHORTEST_CLAIM_MS } from './claim.js';
 import { keptArgs } from './job-details.js';
 import { HistorySweeper } from './job-history.js';
@@ -104,8 +103,8 @@ export class TrackedRuns implements Feature {
   /** An outage does not keep the worker from starting, because its other jobs need no store. */
   async beforeStart(): Promise<void> {
     const { name, settings } = this.#connection;
-    const jobs = this.#worker.registry.definitions();
-    if (!settings.track && !jobs.some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === name))
+    const { registry, options } = this.#worker;
+    if (!settings.track && !jobsOn(registry, name, options.defaultConnection).some(({ track }) => track))
       return;
     this.#expectsTracked = true;
     await this.#records.client.store.connect().catch(ignoreOutage);

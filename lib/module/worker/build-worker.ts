@@ -65,18 +65,25 @@ export function entryOf(text: string, defaultConnection: string): QueueEntry {
   return { connection, queue, concurrency: concurrency === undefined ? undefined : Number(concurrency) };
 }
 
-/**
- * Plans a worker for each connection that the options name. A queue without a connection belongs to the first of
- * `connection`. Throws `QueueConfigurationException` if a worker has nothing to watch.
- */
+/** A queue without a connection belongs to the first of `connection`. */
+function entriesOf(given: GivenWorkerOptions): QueueEntry[] {
+  const [first] = connectionOf(given).split(',');
+  return (given.queues ?? []).map((text) => entryOf(text, first as string));
+}
+
+/** The connections that the options name, in `connection` or in front of a queue. */
+export function connectionsOf(given: GivenWorkerOptions): string[] {
+  const ofQueues = entriesOf(given).map(({ connection }) => connection);
+  const usesListed = given.connection !== undefined || ofQueues.length === 0;
+  return [...new Set([...(usesListed ? connectionOf(given).split(/, */) : []), ...ofQueues])];
+}
+
+/** Plans a worker for each connection of the options. Throws `QueueConfigurationException` if one has nothing to watch. */
 export function planWorkers(host: WorkerHost, given: GivenWorkerOptions): WorkerPlan[] {
-  const listed = connectionOf(given).split(/, */);
-  const entries = (given.queues ?? []).map((text) => entryOf(text, listed[0] as string));
-  const usesListed = given.connection !== undefined || entries.length === 0;
-  const names = new Set([...(usesListed ? listed : []), ...entries.map(({ connection }) => connection)]);
-  if (given.once === true && names.size > 1) {
+  const names = connectionsOf(given);
+  if (given.once === true && names.length > 1) {
     throw new QueueConfigurationException(
-      `--once runs a single job, so it cannot serve the connections ${quoted([...names])}. Run it for one at a time.`,
+      `--once runs a single job, so it cannot serve the connections ${quoted(names)}. Run it for one at a time.`,
     );
   }
   if (given.prefetch && given.crashAllowance === 0) {
@@ -85,16 +92,11 @@ export function planWorkers(host: WorkerHost, given: GivenWorkerOptions): Worker
         'QUEUE_CRASH_ALLOWANCE, or turn prefetch off.',
     );
   }
-  return [...names].map((name) => planWorker(host, given, name, entries));
+  return names.map((name) => planWorker(host, given, name));
 }
 
-function planWorker(
-  host: WorkerHost,
-  given: GivenWorkerOptions,
-  name: string,
-  allEntries: readonly QueueEntry[],
-): WorkerPlan {
-  const entries = allEntries.filter(({ connection }) => connection === name);
+function planWorker(host: WorkerHost, given: GivenWorkerOptions, name: string): WorkerPlan {
+  const entries = entriesOf(given).filter(({ connection }) => connection === name);
   if (!host.settings.connections.includes(name)) {
     throw new QueueConfigurationException(
       `The worker's connection "${name}" does not exist. Use one of ${quoted(host.settings.connections)} in ` +
@@ -103,26 +105,21 @@ function planWorker(
   }
   const connection = host.connections.get(name);
   const { registry } = host.jobs;
-  // A schedule may push a registered job to a queue that no job class names.
-  const scheduled = [...connection.feature(Scheduler).declared.values()]
-    .filter(({ definition }) => registry.definitions().includes(definition))
-    .map(({ queue }) => queue);
-  const listed = [...new Set([...watchedQueues(registry, name, DEFAULT_CONNECTION), ...scheduled])];
+  const scheduled = scheduledQueues(host, connection);
   const startsEmpty = given.queues?.length === 0;
-  const queues = entries.length === 0 && !startsEmpty ? listed : entries.map(({ queue }) => queue);
+  const followsJobs = entries.length === 0 && !startsEmpty;
+  // If nothing names the connection, jobs reach it only through its own Queue, which takes those that name none.
+  const isUnnamed = jobsOn(registry, name).length + scheduled.length === 0;
+  const defaultConnection = followsJobs && isUnnamed ? name : DEFAULT_CONNECTION;
+  const listed = [...new Set([...watchedQueues(registry, name, defaultConnection), ...scheduled])];
+  const queues = followsJobs ? listed : entries.map(({ queue }) => queue);
   const repeated = firstRepeated(queues);
   if (repeated !== undefined) {
     throw new QueueConfigurationException(
       `The worker lists the queue "${repeated}" of the connection "${name}" twice. Remove one.`,
     );
   }
-  if (queues.length === 0 && !startsEmpty) {
-    throw new QueueConfigurationException(
-      `The worker has no queue to watch, because no job of the connection "${name}" is registered. Add ` +
-        '@JobHandler(…) or provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue. With ' +
-        'connectQueue(), call handle() first.',
-    );
-  }
+  if (queues.length === 0 && !startsEmpty) throw nothingToWatch(host, name);
   // Every poll begins with a reserve, so a shorter timeout would undo the backend's longer wait.
   const idlePollSeconds = given.once === true ? 0 : (connection.backend.idlePollSeconds ?? 0);
   const slots = {
@@ -140,9 +137,39 @@ function planWorker(
       pollTimeoutSeconds:
         given.pollTimeoutSeconds ?? Math.max(WORKER_OPTIONS.pollTimeoutSeconds.default, idlePollSeconds),
       queuesTakeTurns: entries.length === 0,
+      defaultConnection,
       name: workerNameOf(given),
     },
   };
+}
+
+/** A schedule may push a registered job to a queue that no job class names. */
+function scheduledQueues({ jobs }: WorkerHost, connection: QueueConnection): string[] {
+  return [...connection.feature(Scheduler).declared.values()]
+    .filter(({ definition }) => jobs.registry.definitions().includes(definition))
+    .map(({ queue }) => queue);
+}
+
+/** The connections that need a worker, because a registered job or its schedule names them. */
+export function namedConnections(host: WorkerHost): QueueConnection[] {
+  const named = new Set(host.jobs.registry.definitions().map(({ connection }) => connection));
+  return host.connections
+    .all()
+    .filter(({ backend }) => backend.capabilities.delivers)
+    .filter((connection) => named.has(connection.name) || scheduledQueues(host, connection).length > 0);
+}
+
+function nothingToWatch(host: WorkerHost, connection: string): QueueConfigurationException {
+  const others = namedConnections(host).map(({ name }) => name);
+  const advice =
+    others.length > 0
+      ? ` To run the registered jobs, pass --connection=${others.join()}, or set the worker's option connection.`
+      : '';
+  return new QueueConfigurationException(
+    `The worker has no queue to watch, because no job of the connection "${connection}" is registered. Add ` +
+      '@JobHandler(…) or provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue. With ' +
+      `connectQueue(), call handle() first.${advice}`,
+  );
 }
 
 /** A queue without a number gets `perQueue`. Failing that, it may use the whole total, or gets the default concurrency. */
@@ -160,7 +187,7 @@ export function liveOptionsOf({ queues: given, total, perQueue }: SlotPlan): Liv
 /** Throws if the worker could not run a job of one of the queues as its class asks. */
 export function assertCanWatch(host: WorkerHost, plan: WorkerPlan, queues: readonly string[]): void {
   const { name, backend } = plan.connection;
-  const hasIsolated = jobsOn(host.jobs.registry, name).some(
+  const hasIsolated = jobsOn(host.jobs.registry, name, plan.options.defaultConnection).some(
     (job) => job.isolated && queues.includes(job.queue),
   );
   if (hasIsolated && host.workers.runsJobs && backend.capabilities.delivers) host.children?.assertEntry();
@@ -173,7 +200,7 @@ function assertChunksAllowed(
   { connection, options }: WorkerPlan,
   queues: readonly string[],
 ): void {
-  for (const job of jobsOn(jobs.registry, connection.name)) {
+  for (const job of jobsOn(jobs.registry, connection.name, options.defaultConnection)) {
     if (!jobs.scopes.chunkHandlers?.has(job) || !queues.includes(job.queue)) continue;
     if (limitsOf(connection.settings.limits, job.queue)?.perGroup?.ordered) {
       throw new QueueConfigurationException(
@@ -208,4 +235,15 @@ export function buildWorker(
   }
   const dependencies = host.workerDependencies({ joinsTransaction: false });
   return new QueueWorker({ ...dependencies, connection, logger, stopping, children: host.children }, options);
+}
+
+/** `remedy` names the flag or the option, as in "pass --connection=default,ledger". */
+export function warnOfUnserved(log: WorkerLog, { name, backend }: QueueConnection, remedy: string): void {
+  log.worker('warn', 'worker.unserved-connection', {
+    connection: name,
+    reason: `to run the jobs of "${name}", ${remedy}`,
+    advice: backend.capabilities.durable
+      ? 'Registered jobs name this connection. They wait unless another process serves it.'
+      : 'This connection keeps its jobs in memory, so no other process can run them. Serve it here, or use a durable backend.',
+  });
 }

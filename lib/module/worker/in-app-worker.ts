@@ -6,15 +6,15 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { HttpAdapterHost, ModuleRef, ModulesContainer } from '@nestjs/core';
-import { isIsolatedProcess } from '../../worker/index.js';
+import { isIsolatedProcess, WorkerLog } from '../../worker/index.js';
 import {
   checkWorkerOptions,
   type GivenWorkerOptions,
   readWorkerEnvironment,
 } from '../configuration/worker-options.js';
 import { invalid } from '../connections.js';
-import { QueueApplication, WORKER_SETTING } from '../queue-application.js';
-import { planWorkers } from './build-worker.js';
+import { QueueApplication } from '../queue-application.js';
+import { namedConnections, planWorkers, warnOfUnserved } from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
 import {
   ADD_PROCESS_WORKERS,
@@ -52,7 +52,7 @@ class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
   }
 
   #addDeclared(application: QueueApplication): void {
-    const { worker } = this.#moduleRef.get<{ readonly worker: unknown }>(WORKER_SETTING, ANYWHERE);
+    const worker = application.workerOption;
     if (isWorkerProcess(this.#moduleRef.get(ModulesContainer, ANYWHERE))) {
       if (worker)
         new NestWorkerLogger().debug(
@@ -87,12 +87,29 @@ export class InAppWorkerModule implements OnModuleInit, OnApplicationBootstrap, 
 
   /** A worker process starts them itself, after its `configure` option. */
   onApplicationBootstrap(): void {
-    if (!isWorkerProcess(this.#moduleRef.get(ModulesContainer, ANYWHERE)))
-      this.#moduleRef.get(QueueApplication, ANYWHERE).workers.start();
+    if (isWorkerProcess(this.#moduleRef.get(ModulesContainer, ANYWHERE))) return;
+    const application = this.#moduleRef.get(QueueApplication, ANYWHERE);
+    application.workers.start();
+    if (application.hasWorkerOption && application.workers.runsJobs) warnOfUnservedInApp(application);
   }
 
   onModuleDestroy(): Promise<void> {
     return this.#moduleRef.get(QueueApplication, ANYWHERE).workers.stop();
+  }
+}
+
+function warnOfUnservedInApp(application: QueueApplication): void {
+  const workers = application.workers.all();
+  const [first] = workers;
+  if (first === undefined) return;
+  const log = new WorkerLog(new NestWorkerLogger(), first.connection, first.name);
+  for (const connection of namedConnections(application)) {
+    if (workers.some((worker) => worker.connection === connection.name)) continue;
+    warnOfUnserved(
+      log,
+      connection,
+      `set the module's option worker to a list that includes { connection: '${connection.name}' }`,
+    );
   }
 }
 

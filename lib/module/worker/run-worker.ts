@@ -32,7 +32,14 @@ import {
 import { environmentNames } from '../environment-connections.js';
 import type { QueueApplication } from '../queue-application.js';
 import type { QueueRuntime } from '../queue-runtime.js';
-import { connectionOf, planWorkers, workerNameOf } from './build-worker.js';
+import {
+  connectionOf,
+  connectionsOf,
+  namedConnections,
+  planWorkers,
+  warnOfUnserved,
+  workerNameOf,
+} from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
 import { runChild } from './run-child.js';
 import { type ApplicationModule, WorkerDrain } from './shutdown-order.js';
@@ -236,16 +243,20 @@ class WorkerProcess {
     }
   }
 
-  /** No other process sees jobs in this one's memory. */
   #warnOfUnserved(application: QueueApplication, served: readonly QueueConnection[]): void {
-    for (const { name, backend } of application.connections.all()) {
-      const { delivers, durable } = backend.capabilities;
-      if (served.some((each) => each.name === name) || !delivers || durable) continue;
-      this.#log.worker('warn', 'worker.unserved-connection', {
-        connection: name,
-        advice:
-          'This connection keeps its jobs in memory and has no worker here, so they never run. Add it to --connection, or use a durable backend.',
-      });
+    const named = namedConnections(application);
+    const unserved = application.connections.all().filter((connection) => {
+      const { delivers, durable } = connection.backend.capabilities;
+      // No other process sees jobs in this one's memory.
+      return !served.includes(connection) && delivers && (!durable || named.includes(connection));
+    });
+    // The connections of `QueueWorkers` stay out of the flag, which would give them a second worker.
+    const names = [...connectionsOf(this.#given), ...unserved.map(({ name }) => name)].join();
+    for (const connection of unserved) {
+      const remedy = this.#given.once
+        ? `start another worker with --connection=${connection.name}`
+        : `pass --connection=${names}, or set QUEUE_CONNECTION_NAME to that list`;
+      warnOfUnserved(this.#log, connection, remedy);
     }
   }
 

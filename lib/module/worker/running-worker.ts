@@ -88,6 +88,11 @@ export class ManagedWorker implements RunningWorker {
     return queuesTakeTurns && queues.length > 0 && !this.worker.stopping;
   }
 
+  /** The connection on which it expects the jobs that name none. */
+  get defaultConnection(): string | undefined {
+    return this.#plan.options.defaultConnection;
+  }
+
   get concurrency(): number {
     return liveOptionsOf(this.#slots).concurrency;
   }

@@ -67,7 +67,7 @@ export class Chunks implements Feature {
     this.#slots = slots;
     this.#actions = actions;
     const { registry, connection, scopes } = dependencies;
-    const jobs = jobsOn(registry, connection.name);
+    const jobs = jobsOn(registry, connection.name, options.defaultConnection);
     for (const job of jobs) if (scopes.chunkHandlers?.has(job)) this.#addQueue(job.queue);
     for (const job of jobs) this.queue(job.queue)?.expect(scopes.chunkHandlers?.get(job));
   }

@@ -173,7 +173,9 @@ export class IsolatedJobs implements PoolUser {
 
   #addQueue(name: string): void {
     const { registry, connection } = this.#context;
-    const jobs = jobsOn(registry, connection.name).filter(({ queue }) => queue === name);
+    const jobs = jobsOn(registry, connection.name, this.options.defaultConnection).filter(
+      ({ queue }) => queue === name,
+    );
     this.#queues.set(name, { hasOtherJobs: jobs.some(({ isolated }) => isolated === undefined) });
     this.#actions.restartFetching();
   }

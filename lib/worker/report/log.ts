@@ -72,7 +72,7 @@ const WORKER_MESSAGES = {
   'worker.queues-paused': 'Some queues are paused',
   'worker.queues-unavailable': 'Some queues cannot be polled, and the worker continues with the others',
   'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',
-  'worker.unserved-connection': 'An in-memory connection has no worker',
+  'worker.unserved-connection': 'A connection has no worker in this process',
   'worker.runs-schedules': 'The worker also runs the schedules of @nestjs/schedule',
   'worker.no-shutdown-hooks':
     'SIGTERM would end this process without waiting for its running jobs. Call app.enableShutdownHooks() in main.ts',
