@@ -108,16 +108,30 @@ export function plainClient(ioredis: IoRedis, source: RedisSource): RedisClient 
 
 function lazyClient(ioredis: IoRedis, source: RedisSource): RedisClient {
   const lazy = { lazyConnect: true };
-  if (source.kind === 'cluster')
-    return new ioredis.Cluster([...source.nodes], { ...source.options, ...lazy } as object);
+  const lazyCluster = (options: ClusterOptions) => ({
+    ...options,
+    ...lazy,
+    redisOptions: withAnyFamily(options.redisOptions),
+  });
+  if (source.kind === 'cluster') return new ioredis.Cluster([...source.nodes], lazyCluster(source.options));
   if (source.kind !== 'client') return serverClient(ioredis, source, lazy);
   const { client } = source;
-  return client.isCluster ? (client as Cluster).duplicate([], lazy) : (client as Redis).duplicate(lazy);
+  return client.isCluster
+    ? (client as Cluster).duplicate([], lazyCluster((client as Cluster).options))
+    : (client as Redis).duplicate(lazy);
 }
 
 function serverClient(ioredis: IoRedis, source: RedisSource & { kind: 'server' }, overrides: object): Redis {
-  const options: object = { retryStrategy, ...source.options, ...overrides };
+  const options: object = { retryStrategy, ...withAnyFamily(source.options), ...overrides };
   return source.url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(source.url, options);
+}
+
+/**
+ * Older versions of ioredis 5 look up only IPv4 addresses by default. ioredis prefers the `family` of a URL, a sentinel or a
+ * node to this one. An application's own `Redis` client keeps its family, because its default looks like a choice.
+ */
+function withAnyFamily<Options extends { family?: number | undefined }>(options: Options | undefined) {
+  return { ...options, family: options?.family ?? 0 };
 }
 
 function withCredentials(client: RedisClient, credentials: Credentials | undefined): RedisClient {
@@ -144,7 +158,7 @@ function clusterOptions(options: ClusterOptions, overrides: typeof OVERRIDES) {
     // A redirection proves that nothing was applied. A lost connection does not.
     retryDelayOnFailover: 0,
     keyPrefix: '',
-    redisOptions: { ...options.redisOptions, ...overrides },
+    redisOptions: { ...withAnyFamily(options.redisOptions), ...overrides },
   } as const satisfies ClusterOptions;
 }
 
