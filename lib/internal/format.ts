@@ -20,6 +20,17 @@ export function formatAge(seconds: number | null): string {
   return `${formatCount(Math.floor(seconds / 86_400))} d`;
 }
 
+/** As `formatAge()`, but in words and rounded, as in "0.5 seconds" or "83 minutes". */
+export function formatDuration(seconds: number): string {
+  if (seconds < 120) {
+    const shown = Number(seconds.toPrecision(3));
+    return `${shown} second${shown === 1 ? '' : 's'}`;
+  }
+  if (seconds < 120 * 60) return `${Math.round(seconds / 60)} minutes`;
+  if (seconds < 48 * 3_600) return `${Math.round(seconds / 360) / 10} hours`;
+  return `${formatCount(Math.round(seconds / 8_640) / 10)} days`;
+}
+
 /** Separates the message of an error from those of its causes. */
 export const CAUSE = '; cause: ';
 

@@ -3,6 +3,7 @@ export type { ArgCodec, StandardSchema } from './arguments/custom-codecs.js';
 export * from './arguments/redact.js';
 export * from './arguments/serialize.js';
 export * from './arguments/size-budget.js';
+export * from './bullmq-advice.js';
 export * from './chunk-handler.js';
 export * from './define-job.js';
 export * from './delivery-scope.js';

@@ -10,8 +10,8 @@ import {
   TRACK,
   type TrackOption,
 } from '../contract/index.js';
-import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, finite, integer, must, positive } from '../internal/options.js';
+import { adviceForOption } from './bullmq-advice.js';
 
 export type { ExponentialBackoff };
 
@@ -109,7 +109,7 @@ export function decoratorOptions<const Entries extends v.ObjectEntries>(entries:
     Object.keys(options).find((key) => !names.includes(key));
   const message = ({ input }: { readonly input: unknown }): string => {
     const key = unknownKey(input as object) ?? '';
-    return `has no option "${key}".${didYouMean(key, names)} The options are ${names.join(', ')}.`;
+    return `has no option "${key}".${adviceForOption(key, names)} The options are ${names.join(', ')}.`;
   };
   return v.pipe(
     must(

@@ -2,8 +2,8 @@ import { randomUUID } from 'node:crypto';
 import { type DynamicModule, Module, type Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { BackendFactory } from '../contract/index.js';
-import { didYouMean } from '../internal/near-miss.js';
 import { installedVersion } from '../internal/peer.js';
+import { adviceForOption } from '../jobs/index.js';
 import { invalid } from './connections.js';
 import { applicationFactories, environmentNames } from './environment-connections.js';
 import { WORKER_SETTING } from './queue-application.js';
@@ -104,7 +104,7 @@ function register(
   // TypeScript reports a misspelled option only in an object literal.
   const unknown = Object.keys(options).find((key) => !KNOWN_OPTIONS.includes(key));
   if (unknown !== undefined) {
-    const advice = didYouMean(unknown, KNOWN_OPTIONS) || ' Remove it.';
+    const advice = adviceForOption(unknown, KNOWN_OPTIONS) || ' Remove it.';
     throw invalid(`the option "${unknown}" is unknown.${advice}`);
   }
   const { captureMetadata, middleware = [], telemetry, isolation, isGlobal = true } = options;

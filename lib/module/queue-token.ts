@@ -67,9 +67,7 @@ export function assertKnownConnections(modules: ModulesContainer, known: readonl
       for (const token of [...namedTokens(target), ...(wrapper.inject ?? [])]) {
         const connection = connectionsByToken.get(token);
         if (connection === undefined || known.includes(connection)) continue;
-        throw new QueueConfigurationException(
-          unknownConnection(`${wrapper.name} injects`, connection, known),
-        );
+        throw unknownInjection(wrapper.name, connection, known);
       }
     }
   }
@@ -85,9 +83,16 @@ export function unknownConnectionProviders(known: readonly string[]): Provider[]
     provide: String(token),
     scope: Scope.TRANSIENT,
     useFactory: () => {
-      throw new QueueConfigurationException(unknownConnection('@InjectQueue injects', connection, known));
+      throw unknownInjection('@InjectQueue', connection, known);
     },
   }));
+}
+
+function unknownInjection(consumer: string, name: string, known: readonly string[]): Error {
+  return new QueueConfigurationException(
+    `${unknownConnection(`${consumer} injects`, name, known)} Unlike in BullMQ, @InjectQueue() names a connection, not a ` +
+      `queue. To push to the queue "${name}", inject Queue without a decorator, and declare the job with @Job({ queue: '${name}' }).`,
+  );
 }
 
 function namedTokens(target: unknown): unknown[] {

@@ -17,9 +17,8 @@ import {
   UNIQUE_KEY,
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
-import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../internal/options.js';
-import { isJob, type JobInstance, type PushableJob, STORED_BACKOFF } from '../jobs/index.js';
+import { adviceForOption, isJob, type JobInstance, type PushableJob, STORED_BACKOFF } from '../jobs/index.js';
 
 /**
  * The options of one push. They take precedence over the options of `@Job()`.
@@ -225,7 +224,7 @@ export function assertKnownOptions(
   if (unknown === undefined) return;
   const offered = known.filter((key) => !unlisted.includes(key));
   throw new Exception(
-    `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, offered)} The options are ${offered.join(', ')}.`,
+    `${call}: the option "${unknown}" is unknown.${adviceForOption(unknown, offered)} The options are ${offered.join(', ')}.`,
   );
 }
 

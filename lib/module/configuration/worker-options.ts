@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { NAME_PATTERN, QueueConfigurationException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
-import { didYouMean } from '../../internal/near-miss.js';
+import { adviceForOption } from '../../jobs/index.js';
 import { finite, integer, must, positive } from '../../internal/options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
@@ -213,7 +213,7 @@ export function checkWorkerOptions(path: string, options: unknown): GivenWorkerO
     const option = IN_APP_OPTIONS.get(key);
     if (option === undefined) {
       throw new QueueConfigurationException(
-        `${path}: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`,
+        `${path}: unknown option ${key}.${adviceForOption(key, [...IN_APP_OPTIONS.keys()])}`,
       );
     }
     // `ConfigService` returns the text of a variable.

@@ -1,4 +1,5 @@
 import type { QueuedJob } from '../../contract/index.js';
+import { formatDuration } from '../../internal/format.js';
 import { failureOf } from '../../queue/index.js';
 
 /** The message of each log event about a job. It follows the job's name. */
@@ -40,6 +41,14 @@ const JOB_MESSAGES = {
   'job.disposal-failed': 'ended, but one of its providers threw during disposal',
   'worker.observer-failed': 'is unaffected, but a listener or hook threw',
 } as const;
+
+/** The words that join a message and its field `delaySeconds`. In words, a delay that was meant as milliseconds stands out. */
+const BEFORE_DELAY: Partial<Record<JobLogEvent, string>> = {
+  'job.threw': ' in',
+  'job.released': ' in',
+  'job.deferred': ' for',
+  'job.step-threw': ', which will be retried in',
+};
 
 const WORKER_MESSAGES = {
   'job.malformed': 'A message could not be decoded',
@@ -127,7 +136,7 @@ export class WorkerLog {
     if (level === 'debug' && this.#logger.hidesDebug === true) return;
     this.#write(level, {
       event,
-      msg: `Job ${job.class} ${JOB_MESSAGES[event]}${detailOf(fields)}`,
+      msg: `Job ${job.class} ${JOB_MESSAGES[event]}${delayOf(event, fields)}${detailOf(fields)}`,
       job: job.class,
       id: job.id,
       queue: job.queue,
@@ -169,6 +178,12 @@ export class WorkerLog {
       // There is nowhere left to report this error.
     }
   }
+}
+
+function delayOf(event: JobLogEvent, fields: Fields | undefined): string {
+  const words = BEFORE_DELAY[event];
+  const seconds = fields?.['delaySeconds'];
+  return words !== undefined && typeof seconds === 'number' ? `${words} ${formatDuration(seconds)}` : '';
 }
 
 function detailOf(fields: Fields | undefined): string {
