@@ -33,6 +33,7 @@ const LAYERS = {
   'features/keys': [...FEATURE, 'features/tracking', 'features/batches'],
   'features/schedules': [...FEATURE, 'features/tracking', 'features/keys', 'features/steps', 'cron-parser'],
   'features/steps': [...FEATURE, 'features/tracking', 'features/batches'],
+  'features/stored-names': [...FEATURE, 'features/outbox'],
   api: ['contract', 'jobs', 'state', 'queue', 'features'],
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],

@@ -152,7 +152,7 @@ async function withRun(
     ...(telemetry && { telemetry }),
     ...(isPushed && { jobId }),
   };
-  const shownId = isPushed ? jobId : schedules.firingId(connection.name, name, at);
+  const shownId = isPushed ? jobId : schedules.firingId(connection.storedName, name, at);
   const job = jobOf(queue, { ...entry, id: shownId, label: { ...entry.label, opts } }, notes ?? {});
   if (!isPushed) return { job, state };
 

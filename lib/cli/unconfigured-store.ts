@@ -29,10 +29,10 @@ export interface Selection {
 }
 
 export function storeAdvice({ backend }: QueueConnection): string {
-  return `Set ${settingOf(backend, 'stateStore')} to the application's state store, and use its name for the connection.`;
+  return `Set ${settingOf(backend, 'stateStore')} to the application's state store, and use its name for the connection, or ${settingOf(backend, 'storedName')}.`;
 }
 
-/** Whether a connection's server has records under that connection's name. Other records may be another connection's. */
+/** Whether a connection's server has records under its stored name. Other records may be another connection's. */
 export async function holdsOwnRecords(
   { name, backend, reporter }: QueueConnection,
   { ids = [], queues = [] }: Selection,
@@ -50,7 +50,7 @@ export async function holdsOwnRecords(
   if ((await probe.feature(Monitoring).queues(BULLMQ_QUEUES)).length > 0) return true;
   const batches = BATCH_STATES.map((state) => `batch:${state}`);
   if (await hasAny(probe.timers.kind, [SCHEDULES, DEBOUNCE, 'steps:owing', ...batches])) return true;
-  if (await hasAny('steps-queue', [name])) return true;
+  if (await hasAny('steps-queue', [probe.storedName])) return true;
   for (const queue of [...new Set([...queues, ...(await knownQueues(probe))])].slice(0, MAX_QUEUES)) {
     const history = FINISHED_STATES.map((state) => records.groupOf(queue, state));
     if (await hasAny(records.kind, history)) return true;
@@ -61,7 +61,7 @@ export async function holdsOwnRecords(
 /** A status is found under any connection name, so it is enough only for a job that has no other records. */
 async function hasOnlyStatus(connection: QueueConnection, id: string): Promise<boolean> {
   const { value: status } = await connection.feature(Tracker).records.find(id);
-  if (!status || (status.connection ?? connection.name) !== connection.name) return false;
+  if (!status || (status.connection ?? connection.storedName) !== connection.storedName) return false;
   if (isFinished(status.state)) return true;
   const { stored } = await locate(connection, { id });
   return stored !== null && !(jobIn(stored)?.body.batch ?? status.debounceKey ?? status.uniqueKey);

@@ -1,6 +1,6 @@
 // An empty result must not read as "there is none". These sentences say where a command has not looked.
 import { type JobFilter, runFilterNotes } from '../api/index.js';
-import { canBrowse, MAX_FAILED_SCAN } from '../contract/index.js';
+import { canBrowse, MAX_FAILED_SCAN, settingOf } from '../contract/index.js';
 import { Inbox } from '../features/inbox/index.js';
 import { quoted } from '../module/connections.js';
 import type { QueueConnection } from '../queue/index.js';
@@ -126,6 +126,9 @@ function inboxRows(connection: QueueConnection, rows = 'Rows'): Note {
   );
 }
 
-function ownRecords({ name }: QueueConnection): string {
-  return `Only the records of the connection name "${name}" were read. If the application uses another name, pass it with --connection.`;
+function ownRecords({ storedName, backend }: QueueConnection): string {
+  return (
+    `Only the records of the stored name "${storedName}" were read. If the application uses another name, pass it with ` +
+    `--connection, or set ${settingOf(backend, 'storedName')}.`
+  );
 }

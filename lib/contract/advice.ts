@@ -3,6 +3,7 @@
 const VARIABLES = {
   stateStore: 'STATE_STORE',
   outbox: 'OUTBOX',
+  storedName: 'STORED_NAME',
   inbox: 'INBOX',
   monitoring: 'MONITORING',
   limits: 'LIMITS',

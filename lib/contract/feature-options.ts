@@ -22,6 +22,12 @@ export interface FeatureOptions {
    */
   readonly outbox?: string | undefined;
   /**
+   * The name under which the state store and the outbox keep this connection's schedules, batches, history and staged jobs.
+   * All applications that use the same queues need the same one. Other queues that share the state store or the outbox
+   * need another. Defaults to the connection's name.
+   */
+  readonly storedName?: string | undefined;
+  /**
    * Tracks every job of this connection, unless the job or the push sets `track: false`. `{ args: true }` also keeps their
    * arguments, including sensitive ones, for as long as `history` keeps the job. Defaults to false.
    */
@@ -86,6 +92,7 @@ export const FEATURE_OPTIONS = {
     false,
   ),
   outbox: v.optional(must('the name of a SQL connection', v.custom<string>(isName))),
+  storedName: v.optional(NAME),
   track: v.optional(TRACK, false),
   monitoring: v.optional(BOOLEAN, false),
   appVersion: v.optional(must('a string of at most 100 characters', v.pipe(v.string(), v.maxLength(100)))),

@@ -227,8 +227,8 @@ export function canMigrate(backend: QueueBackend): backend is MigratingBackend {
 
 /** A backend whose server can also hold state. Declared by `capabilities.stateStore`. */
 export interface StateStoreBackend extends QueueBackend {
-  /** Returns the same store on every call. It does no I/O. */
-  stateStore(): StateStore;
+  /** Returns the same store on every call. It does no I/O. With `isOptional`, `connect()` must not begin to require it. */
+  stateStore(options?: { readonly isOptional?: boolean }): StateStore;
 }
 
 /** A backend that was written for 0.1.0 may wrap a built-in one and copy its capabilities, but not this method. */

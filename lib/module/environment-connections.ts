@@ -240,6 +240,7 @@ function readFeatures(variables: Variables): FeatureOptions {
   const {
     stateStore,
     outbox,
+    storedName,
     track,
     monitoring,
     appVersion,
@@ -258,6 +259,7 @@ function readFeatures(variables: Variables): FeatureOptions {
     ...variables.readAll({
       stateStore,
       outbox,
+      storedName,
       track,
       monitoring,
       appVersion,

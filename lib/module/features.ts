@@ -8,6 +8,7 @@ import { Monitoring } from '../features/monitoring/index.js';
 import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
 import { Scheduler } from '../features/schedules/index.js';
 import { phasesOfSteps, Steps } from '../features/steps/index.js';
+import { StoredNames } from '../features/stored-names/index.js';
 import {
   confirmClaims,
   repairPurges,
@@ -44,6 +45,7 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     { observe: new DemandMeter(connection) },
     { observe: relayOutbox(connection) },
     { observe: new Inbox(connection) },
+    { observe: new StoredNames(connection) },
   ]);
 }
 
@@ -60,6 +62,6 @@ export function linkConnections(directory: ConnectionDirectory): void {
     connection.feature(Steps).neighbours = directory
       .all()
       .filter((other) => other !== connection && other.stateStoreName === connection.stateStoreName)
-      .map(({ name }) => name);
+      .map(({ storedName }) => storedName);
   }
 }

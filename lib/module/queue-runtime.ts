@@ -8,6 +8,7 @@ import {
   type StopObserving,
 } from '../contract/index.js';
 import { DemandMeter } from '../features/demand/index.js';
+import { StoredNames } from '../features/stored-names/index.js';
 import type { JobDefinition } from '../jobs/index.js';
 import {
   ConnectionDirectory,
@@ -64,6 +65,9 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
       this.addConnection(createConnection(this.connectionOptions(name, backend)));
     }
     linkConnections(this.connections);
+    const all = this.connections.all();
+    // An isolated child does no work in the background.
+    if (!isIsolatedProcess()) for (const each of all) each.feature(StoredNames).startRecording(all);
     return this.connections;
   }
 

@@ -89,7 +89,10 @@ interface ParkedJobs {
 
 /** One backend, with the validation, serialization, decoding and telemetry that are the same for all backends. */
 export class QueueConnection implements ObservedConnection {
+  /** What this application calls the connection. It is never stored, because other applications may use another name. */
   readonly name: string;
+  /** Identifies the connection in the state store and the outbox. */
+  readonly storedName: string;
   readonly backend: QueueBackend;
   readonly telemetry: TelemetryGuard;
   readonly features: readonly Feature[];
@@ -107,6 +110,8 @@ export class QueueConnection implements ObservedConnection {
   parking: ParkedJobs | null = null;
   /** The backend whose server is the state store. `useStateStore()` sets it. */
   stateBackend: QueueBackend | null = null;
+  /** Called whenever the state store or the outbox is about to be used. */
+  onStoredNameUse: (() => void) | null = null;
   /** The queues of this connection that hold the staged jobs of others. No worker can run them. */
   readonly stagingQueues = new Set<string>();
   readonly #receiver: Receiver;
@@ -119,13 +124,14 @@ export class QueueConnection implements ObservedConnection {
     this.backend = backend;
     this.reporter = reporter;
     this.registry = options.registry;
-    this.timers = new Timers(name, () => this.state('A timer'));
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,
       backend.featureOptions ?? {},
       QueueConfigurationException,
     );
+    this.storedName = this.settings.storedName ?? name;
+    this.timers = new Timers(this.storedName, () => this.state('A timer'));
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
@@ -167,7 +173,9 @@ export class QueueConnection implements ObservedConnection {
     if (options?.recordsOf)
       return this.state('A push').commits.push(jobs, options.recordsOf, (each) => this.send(each));
     const { staging } = this;
-    return (staging?.takes(jobs, options?.transaction) ? staging : this.backend).store(jobs, options);
+    if (!staging?.takes(jobs, options?.transaction)) return this.backend.store(jobs, options);
+    this.onStoredNameUse?.();
+    return staging.store(jobs, options);
   }
 
   /** The places from which a job that has not started can be removed, in the order in which it passes them. */
@@ -226,6 +234,7 @@ export class QueueConnection implements ObservedConnection {
 
   /** Returns the state store, or throws an error that says how to turn it on. `feature` begins that error. */
   state(feature: string): StateClient {
+    this.onStoredNameUse?.();
     if (this.#state !== null) return this.#state;
     if (!this.backend.capabilities.delivers) {
       throw new QueueConfigurationException(

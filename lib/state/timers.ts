@@ -26,8 +26,8 @@ export function timerPrefix(feature: string): string {
   return `${TIMER_PREFIX}${feature}:`;
 }
 
-export function timerKind(connection: string): string {
-  return `timer:${connection}`;
+export function timerKind(storedName: string): string {
+  return `timer:${storedName}`;
 }
 
 /** What happened to a timer. It becomes a log entry with these fields. */
@@ -86,8 +86,8 @@ export class Timers {
   /** The store's time at the last poll. It is Infinity while a repair must be repeated. */
   #polledAt: number | null = null;
 
-  constructor(connection: string, client: () => StateClient) {
-    this.kind = timerKind(connection);
+  constructor(storedName: string, client: () => StateClient) {
+    this.kind = timerKind(storedName);
     this.#client = client;
   }
 

@@ -27,6 +27,7 @@ import { checkInterruptions } from './interruptions.js';
 import { checkInterventions, isRepeat, withoutRepeats } from './interventions.js';
 import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
 import { checkStoppedWork } from './stopped-work.js';
+import { checkStoredName } from './stored-names.js';
 import { blocksChecks, noteOfLeftOut, unreliableCauses, withLockHint } from './unreliable.js';
 import { checkStalled, checkWorkers } from './workers.js';
 
@@ -107,10 +108,12 @@ export async function findingsOf(
 function checksFor(connection: QueueConnection, servers: readonly CheckedServer[]): Record<string, Check> {
   const isOutboxBlocked = servers.some((server) => server.topic === 'outbox database' && blocksReads(server));
   const outboxChecks = isOutboxBlocked ? {} : { 'jobs in the outbox': checkOutbox };
+  const nameChecks = isOutboxBlocked ? {} : { 'clashes of stored names': checkStoredName };
   const isInboxBlocked = connection.settings.outbox === undefined ? blocksChecks(servers) : isOutboxBlocked;
   const inboxChecks = isInboxBlocked ? {} : { 'rows in the inbox': checkInbox };
   if (blocksChecks(servers)) return { ...outboxChecks, ...inboxChecks };
-  return { ...QUEUE_CHECKS, ...(connection.hasStateStore && STATE_CHECKS), ...outboxChecks, ...inboxChecks };
+  const stateChecks = connection.hasStateStore ? STATE_CHECKS : {};
+  return { ...QUEUE_CHECKS, ...stateChecks, ...nameChecks, ...outboxChecks, ...inboxChecks };
 }
 
 function scopeOf(connection: QueueConnection, options: DiagnoseOptions, reads: Partial<Scope>): Scope {

@@ -410,8 +410,8 @@ export class SqlBackend
     return isChanged;
   }
 
-  stateStore(): SqlStateStore {
-    this.#hasStateStore = true;
+  stateStore({ isOptional = false } = {}): SqlStateStore {
+    this.#hasStateStore ||= !isOptional;
     return this.#commits.state;
   }
 

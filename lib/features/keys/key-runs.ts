@@ -50,7 +50,7 @@ export class KeyRuns implements Feature {
     this.#parts = parts;
     this.#outages = new Outages(parts.connection, worker);
     const lists = { kind: parts.nextJobs.records.kind, groupOf: keyGroupOf };
-    this.#trimmer = new HistoryTrimmer(parts.connection.name, parts.tracker.records, lists);
+    this.#trimmer = new HistoryTrimmer(parts.connection.storedName, parts.tracker.records, lists);
   }
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {

@@ -73,7 +73,7 @@ export class StoredLimits implements Limiter {
   constructor(connection: QueueConnection) {
     const storage = ({ override }: LimitsRecord) =>
       override ? {} : { expires: { inMs: PERMITS_UNUSED_MS } };
-    const type = { kind: `limits:${connection.name}`, prefix: 'limits:', schema: SCHEMA, storage };
+    const type = { kind: `limits:${connection.storedName}`, prefix: 'limits:', schema: SCHEMA, storage };
     this.records = new Records<LimitsRecord>(() => connection.state('The option `limits`'), type);
     this.#connection = connection;
   }

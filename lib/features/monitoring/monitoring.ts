@@ -82,7 +82,7 @@ export class Monitoring implements WorkerFeature {
 
   constructor(connection: QueueConnection) {
     const client = () => connection.state('Monitoring');
-    const kind = `monitoring:${connection.name}`;
+    const kind = `monitoring:${connection.storedName}`;
     const storage = () => ({ expires: { inMs: METRICS_KEPT_MS } });
     const list = v.custom(Array.isArray);
     this.#connection = connection;

@@ -48,10 +48,10 @@ export interface OutboxEntry extends NewJob {
 }
 
 /** Returns the queue that holds the outbox of a connection. A name that would be too long ends in a hash. */
-export function outboxQueueOf(connection: string): string {
-  const name: string = QUEUE_PREFIX + connection;
-  const hash = (): string => createHash('sha256').update(connection).digest('hex').slice(0, 16);
-  return isName(name) ? name : `${(QUEUE_PREFIX + connection).slice(0, 63)}-${hash()}`;
+export function outboxQueueOf(storedName: string): string {
+  const name: string = QUEUE_PREFIX + storedName;
+  const hash = (): string => createHash('sha256').update(storedName).digest('hex').slice(0, 16);
+  return isName(name) ? name : `${(QUEUE_PREFIX + storedName).slice(0, 63)}-${hash()}`;
 }
 
 /** The name is not proof, because an application may have given it to a queue of its own. */

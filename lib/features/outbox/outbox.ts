@@ -50,11 +50,11 @@ export class Outbox implements Staging {
 
   constructor(
     holder: { readonly name: string; readonly backend: BrowsingBackend },
-    target: { readonly name: string; readonly backend: QueueBackend },
+    target: { readonly storedName: string; readonly backend: QueueBackend },
   ) {
     this.name = holder.name;
     this.backend = holder.backend;
-    this.queue = outboxQueueOf(target.name);
+    this.queue = outboxQueueOf(target.storedName);
     this.#target = target.backend;
   }
 

@@ -70,8 +70,8 @@ export function jobOf(schedule: Fireable, id: string, at: number, now: number): 
 }
 
 /** Every process derives the same id for a due time. Like other ids, it begins with the time. */
-export function firingId(connection: string, name: string, at: number): string {
-  const hash = createHash('sha256').update(`${connection}\n${name}\n${at}`).digest('hex');
+export function firingId(storedName: string, name: string, at: number): string {
+  const hash = createHash('sha256').update(`${storedName}\n${name}\n${at}`).digest('hex');
   return at.toString(16).padStart(12, '0') + hash.slice(0, 20);
 }
 
@@ -106,7 +106,7 @@ export async function decideDue(
   let transition: Transition = { state, reports };
   let bytes = 0;
   for (const at of times.slice(0, Math.min(MAX_PENDING, runsLeft(state, schedule.rules)))) {
-    const id = firingId(connection.name, schedule.name, at);
+    const id = firingId(connection.storedName, schedule.name, at);
     transition = withJob(
       { ...transition, state: { ...transition.state, cursor: at, jobIds: [] } },
       schedule,

@@ -47,7 +47,7 @@ export class ScheduleRuns {
     this.#connection = connection;
     this.#schedules = schedules;
     this.#outcomes = new Records<readonly Outcome[]>(() => schedules.client, {
-      kind: `runs:${connection.name}`,
+      kind: `runs:${connection.storedName}`,
       schema: OUTCOMES,
       storage: () => ({ expires: { inMs: KEPT_MS } }),
     });

@@ -72,7 +72,7 @@ export class StepsClearing implements Feature, PurgeHooks {
     this.#batches = batches;
     this.#purges = new Records<object>(() => tracker.records.client, {
       kind: 'steps-purge',
-      prefix: `${tracker.connection.name}:`,
+      prefix: `${tracker.connection.storedName}:`,
       schema: v.object({}),
       storage: () => ({ expires: { inMs: PURGE_KEPT_MS } }),
     });

@@ -131,11 +131,11 @@ export class Parking {
     });
     this.#queues = new Records<number>(client, {
       kind: 'steps-queue',
-      prefix: `${connection.name}:`,
+      prefix: `${connection.storedName}:`,
       schema: v.number(),
       storage: (deadlineAt) => ({
         expires: expiryAfter(deadlineAt),
-        listed: { group: connection.name, position: 0 },
+        listed: { group: connection.storedName, position: 0 },
       }),
     });
     this.#target = {
@@ -293,7 +293,7 @@ export class Parking {
   /** Returns the queues that have parked jobs. */
   async queues(): Promise<string[]> {
     const queues: string[] = [];
-    await this.#queues.forEach(this.#connection.name, async (queue) => {
+    await this.#queues.forEach(this.#connection.storedName, async (queue) => {
       if ((await this.count(queue)) > 0) queues.push(queue);
     });
     return queues.sort();

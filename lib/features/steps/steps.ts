@@ -55,7 +55,7 @@ export class Steps implements Feature, StepHooks {
   readonly children: Children;
   readonly stopped: StoppedJobs;
   readonly clearing: StepsClearing;
-  /** The other connections with the same state store. A status from version 0.3.0 does not name its connection. */
+  /** The stored names of the other connections with the same state store. A status from version 0.3.0 does not name its connection. */
   neighbours: readonly string[] = [];
   readonly #batches: Batches;
 
@@ -189,9 +189,10 @@ export class Steps implements Feature, StepHooks {
     if (parent && (await this.children.outcomeOf(id))) await this.parking.childEnded(parent, id);
   }
 
-  /** Returns the connection of a job, unless it is this one. */
+  /** Returns the stored name of a job's connection, unless it is this one. */
   async #elsewhere(id: string, { connection }: JobRecord): Promise<string | undefined> {
-    if (connection !== undefined) return connection === this.tracker.connection.name ? undefined : connection;
+    if (connection !== undefined)
+      return connection === this.tracker.connection.storedName ? undefined : connection;
     for (const name of this.neighbours) {
       const { value: run } = await this.#runsOf(name).read(id);
       if (run?.job || hasStopped(run)) return name;

@@ -99,7 +99,7 @@ export interface JobRecord
   readonly exactError?: { readonly thrown: WireObject; readonly secrets: readonly string[] } | undefined;
   /** The time of the push with which the parent has resumed the job. */
   readonly resumedAt?: number | undefined;
-  /** Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
+  /** The stored name of the job's connection. Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
   readonly connection?: string;
   // The remaining fields are only for display.
   /** The worker of the latest attempt, unless that attempt is in `failures`. */

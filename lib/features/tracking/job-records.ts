@@ -49,11 +49,11 @@ export class JobRecords extends Records<JobRecord> {
       stored: (record) =>
         (record.stepsSeconds === undefined && record.parent === undefined) || isFinished(record.state)
           ? record
-          : { connection: connection.name, ...record },
+          : { connection: connection.storedName, ...record },
     });
     this.#listsUnfinished = !connection.backend.capabilities.browse;
     this.#history = connection.settings.history;
-    this.#connection = connection.name;
+    this.#connection = connection.storedName;
   }
 
   /** Like `read()`, but it also knows an outcome that the history has dropped before its settlement. */

@@ -37,7 +37,7 @@ export function repairTimers<Value>(
 ): Records<Value> {
   return new Records<Value>(() => records.client, {
     ...type,
-    kind: timerKind(elsewhere ?? connection.name),
+    kind: timerKind(elsewhere ?? connection.storedName),
     storage(value) {
       const at = type.dueAtOf?.(value);
       const due = at === undefined ? { inMs: elsewhere ? 250 : TIMER_LEASE_MS } : { at };

@@ -85,7 +85,7 @@ export class TrackedRuns implements Feature {
     this.#worker = worker;
     this.#outages = new Outages(connection, worker);
     this.#sweeper = connection.hasStateStore
-      ? new HistorySweeper(connection.name, records, worker.options)
+      ? new HistorySweeper(connection.storedName, records, worker.options)
       : null;
     this.#claimOptions = {
       worker: worker.options.name,

@@ -63,6 +63,13 @@ export const CONNECTION_OPTIONS = {
     summary: 'The name of a SQL connection that holds jobs pushed in a transaction or with a long delay.',
     defaultText: 'none',
   },
+  storedName: {
+    schema: FEATURE_OPTIONS.storedName.wrapped,
+    variable: 'QUEUE_<NAME>_STORED_NAME',
+    summary:
+      'Identifies the connection in the state store and the outbox. All applications that use the same queues need the same one.',
+    defaultText: "the connection's name",
+  },
   inbox: {
     ...TRUE_OR_FALSE,
     variable: 'QUEUE_<NAME>_INBOX',
