@@ -49,6 +49,12 @@ export interface QueueBackend {
    */
   readonly onPruned?: Set<(body: Buffer) => void>;
   /**
+   * The running workers add themselves, for a backend that also prunes the failed jobs of queues without a new failure.
+   *
+   * @internal
+   */
+  readonly watchingWorkers?: Set<WatchingWorker>;
+  /**
    * A reserve on a queue is applied after the earlier `settle()` calls for that queue, even if they have not returned yet.
    * A settlement that makes no job ready, such as a plain ack, may be applied at the same time. A worker of one queue then
    * fetches its next jobs in the same tick as it settles. `reserve()` must therefore wait for I/O, or it would starve the
@@ -211,4 +217,10 @@ export interface QueueCounts {
   readonly oldestReadySeconds: number | null;
   /** True while the queue is paused for all workers. */
   readonly paused: boolean;
+}
+
+/** @internal */
+export interface WatchingWorker {
+  /** The queues that it watches now. */
+  readonly queues: readonly string[];
 }

@@ -31,6 +31,7 @@ import {
   type StoreOutcome,
   TIMEOUT_SECONDS,
   type WaitOptions,
+  type WatchingWorker,
 } from '../contract/index.js';
 import { within } from '../internal/deadline.js';
 import { parseOptions } from '../internal/options.js';
@@ -114,6 +115,8 @@ export class QueueConnection implements ObservedConnection {
   onStoredNameUse: (() => void) | null = null;
   /** The queues of this connection that hold the staged jobs of others. No worker can run them. */
   readonly stagingQueues = new Set<string>();
+  /** The running workers of this connection. */
+  readonly workers: Set<WatchingWorker>;
   readonly #receiver: Receiver;
   readonly #warned = new Set<string>();
   #state: StateClient | null = null;
@@ -123,6 +126,7 @@ export class QueueConnection implements ObservedConnection {
     this.name = name;
     this.backend = backend;
     this.reporter = reporter;
+    this.workers = backend.watchingWorkers ?? new Set();
     this.registry = options.registry;
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
@@ -158,6 +162,11 @@ export class QueueConnection implements ObservedConnection {
     if (this.#warned.has(kind) || this.#warned.size >= 100) return;
     this.#warned.add(kind);
     this.reporter.warn(message);
+  }
+
+  /** Whether this process has workers, and none watches the queue. Its options may then differ from those of the queue's workers. */
+  isOthersQueue(queue: string): boolean {
+    return this.workers.size > 0 && ![...this.workers].some(({ queues }) => queues.includes(queue));
   }
 
   /** Stores encoded jobs. Features call this, and not the backend's `store()`. */

@@ -1,10 +1,13 @@
-import { type FailedJobsRetention, retentionOf, RetentionWarnings } from '../../contract/index.js';
+import {
+  type FailedJobsRetention,
+  retentionOf,
+  RetentionWarnings,
+  type WatchingWorker,
+} from '../../contract/index.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { EveryNth } from '../../internal/every-nth.js';
-import type { SqlDialect } from './dialects/sql-dialect.js';
-import { all, first, run, seqList } from './dialects/statement.js';
-import type { SqlSession } from './executor/sql-executor.js';
-import { seqsOf } from './job-row.js';
+import { all, first } from './dialects/statement.js';
+import { queuesOf } from './job-row.js';
 import { StatementFailed } from './server-errors.js';
 import type { SqlClient, Work } from './sql-client.js';
 
@@ -14,7 +17,7 @@ export const FAILED_BATCH_SIZE = 100;
 /** How long settlements wait for a run of the pruner. A longer run continues in the background. */
 const LONGEST_WAIT_MS = 1_000;
 
-/** How often the queues without a new failure are pruned, if each one needs its own statements. */
+/** The longest time between two searches for old jobs in the watched queues that have no new failure. */
 const SWEEP_INTERVAL_MS = 60_000;
 
 /** A count reads all the failed jobs that a queue keeps, so it waits for this share of them in new failures. */
@@ -25,33 +28,18 @@ const QUIET_MS_PER_JOB = 1;
 
 const NONE: FailedJobsRetention = { maxAgeSeconds: 0, maxCount: 0 };
 
-/** Reads the next batch of failed jobs in a range of positions, and deletes those that are old. */
-export function removeOldestFailed(
-  session: SqlSession,
-  { sql }: SqlDialect,
-  { queue, ...range }: { readonly queue: string | undefined; readonly after: number; readonly last: number },
-  isOld: (failedAt: number, now: number) => boolean,
-): Promise<{ removed: number; lastRead: number | undefined }> {
-  const statement = queue === undefined ? sql.oldestFailed : sql.oldestFailedOfQueue;
-  // SQLite could otherwise give the position of a job that has just been retried to a new failure.
-  return session.atomically(async () => {
-    const rows = await all(session, statement, { ...range, queue: queue ?? null, limit: FAILED_BATCH_SIZE });
-    const seqs = seqsOf(rows.filter((row) => isOld(Number(row['failed_at']), Number(row['now']))));
-    const removed = seqs.length === 0 ? 0 : await run(session, sql.removeFailed, seqList(seqs));
-    return { removed, lastRead: seqsOf(rows).at(-1) };
-  });
-}
-
 /**
  * Deletes the failed jobs that retention no longer covers. It runs after a failure was committed and outside the
  * settlement's batch, so nothing that happens here can change an outcome.
+ *
+ * It prunes only the queues of those failures, and the queues that a worker of this backend watches. Any other queue may
+ * belong to an application with other limits.
  */
 export class FailedJobsPruner {
   readonly #client: SqlClient;
   readonly #retention: FailedJobsRetention;
-  /** One statement deletes the jobs of all queues above this age. A shorter age takes statements for each queue. */
-  readonly #longestAgeSeconds: number;
-  #nextSweepAt: number;
+  readonly #workers: ReadonlySet<WatchingWorker>;
+  #nextSweepAt = 0;
   readonly #warn: (message: string) => void;
   readonly #warnings: RetentionWarnings;
   /** The queues to prune, with their failures since they were last pruned. */
@@ -63,14 +51,15 @@ export class FailedJobsPruner {
   #hasWarned = false;
   #closed = false;
 
-  constructor(client: SqlClient, retention: FailedJobsRetention, warn: (message: string) => void) {
+  constructor(
+    client: SqlClient,
+    retention: FailedJobsRetention,
+    workers: ReadonlySet<WatchingWorker>,
+    warn: (message: string) => void,
+  ) {
     this.#client = client;
     this.#retention = retention;
-    const ages = [retention, ...Object.values(retention.queues ?? {})].map(
-      (each) => (each ?? NONE).maxAgeSeconds,
-    );
-    this.#longestAgeSeconds = Math.max(...ages);
-    this.#nextSweepAt = Math.min(...ages) < this.#longestAgeSeconds ? 0 : Infinity;
+    this.#workers = workers;
     this.#warn = warn;
     this.#warnings = new RetentionWarnings(warn);
   }
@@ -100,7 +89,6 @@ export class FailedJobsPruner {
 
   async #run(): Promise<void> {
     try {
-      if (performance.now() >= this.#nextSweepAt) await this.#makeAllDue();
       // The loop also visits the queues that become due meanwhile.
       for (const [queue, failures] of this.#due) {
         this.#due.delete(queue);
@@ -114,27 +102,34 @@ export class FailedJobsPruner {
     }
   }
 
-  async #makeAllDue(): Promise<void> {
-    this.#nextSweepAt = performance.now() + SWEEP_INTERVAL_MS;
-    for (let queue = ''; !this.#closed;) {
-      const values = { queue };
-      const next = await this.#client.session((session, { sql }) =>
-        first(session, sql.nextFailedQueue, values),
-      );
-      if (next === null) return;
-      this.#makeDue((queue = String(next['queue'])));
-    }
+  #limitsOf(queue: string): FailedJobsRetention {
+    return retentionOf(this.#retention, queue) ?? NONE;
+  }
+
+  /** Makes the other watched queues due, if they may have old jobs. `oldestMs` is the age of the oldest job of any queue. */
+  async #sweep(prunedQueue: string, oldestMs: number): Promise<void> {
+    if (performance.now() < this.#nextSweepAt) return;
+    const watched = [...this.#workers].flatMap(({ queues }) => queues);
+    const suspects = new Set(
+      watched.filter(
+        (queue) => queue !== prunedQueue && oldestMs > this.#limitsOf(queue).maxAgeSeconds * 1_000,
+      ),
+    );
+    if (suspects.size === 0) return;
+    this.#nextSweepAt =
+      performance.now() + Math.min(SWEEP_INTERVAL_MS, this.#retention.maxAgeSeconds * 1_000);
+    const rows = await this.#client.session((session, { sql }) => all(session, sql.failedQueues));
+    for (const queue of queuesOf(rows)) if (suspects.has(queue)) this.#makeDue(queue);
   }
 
   async #pruneQueue(queue: string, failures: number): Promise<void> {
-    const { maxAgeSeconds, maxCount } = retentionOf(this.#retention, queue) ?? NONE;
+    const { maxAgeSeconds, maxCount } = this.#limitsOf(queue);
     const ends = await this.#client.session((session, { sql }) => first(session, sql.failedEnds, { queue }));
     const oldestMs = Number(ends?.['oldest_ms']);
-    const longestMs = Math.ceil(this.#longestAgeSeconds * 1_000);
-    if (oldestMs > longestMs)
-      await this.#deleteAll((session, dialect) => dialect.pruneOlder(session, longestMs, FAILED_BATCH_SIZE));
-    const hasOwnAge = maxCount > 0 && maxAgeSeconds < this.#longestAgeSeconds;
-    if (hasOwnAge && oldestMs > maxAgeSeconds * 1_000) await this.#pruneOlder(queue, maxAgeSeconds * 1_000);
+    if (failures > 0) await this.#sweep(queue, oldestMs);
+    const old = { queue, maxAgeMs: Math.ceil(maxAgeSeconds * 1_000), limit: FAILED_BATCH_SIZE };
+    if (maxCount > 0 && oldestMs > old.maxAgeMs)
+      await this.#deleteAll(queue, (session, dialect) => dialect.pruneOlder(session, old));
     const lastSeq = Number(ends?.['last_seq']);
     const mayExceed = lastSeq - Number(ends?.['first_seq']) >= maxCount;
     if (!mayExceed) this.#takeUncounted(queue);
@@ -162,15 +157,6 @@ export class FailedJobsPruner {
     return skipped?.lastSeq;
   }
 
-  #pruneOlder(queue: string, maxAgeMs: number): Promise<void> {
-    const range = { queue, after: 0, last: Number.MAX_SAFE_INTEGER };
-    const isOld = (failedAt: number, now: number): boolean => now - failedAt > maxAgeMs;
-    return this.#deleteAll(async (session, dialect) => {
-      const { removed } = await removeOldestFailed(session, dialect, range, isOld);
-      return Array.from({ length: removed }, () => queue);
-    });
-  }
-
   async #pruneExcess(queue: string, maxCount: number): Promise<void> {
     const values = { queue, offset: maxCount };
     const newest = await this.#client.session((session, { sql }) => first(session, sql.newestExcess, values));
@@ -181,17 +167,15 @@ export class FailedJobsPruner {
       countedAt: Number(newest['now']),
       limit: FAILED_BATCH_SIZE,
     };
-    await this.#deleteAll((session, dialect) => dialect.pruneExcess(session, batch));
+    await this.#deleteAll(queue, (session, dialect) => dialect.pruneExcess(session, batch));
   }
 
   /** Repeats a deletion until its batch is not full. */
-  async #deleteAll(work: Work<readonly string[]>): Promise<void> {
+  async #deleteAll(queue: string, work: Work<number>): Promise<void> {
     while (!this.#closed) {
       const deleted = await this.#client.session(work);
-      for (const queue of new Set(deleted)) {
-        this.#warnings.deleted(queue, deleted.filter((name) => name === queue).length);
-      }
-      if (deleted.length < FAILED_BATCH_SIZE) return;
+      this.#warnings.deleted(queue, deleted);
+      if (deleted < FAILED_BATCH_SIZE) return;
     }
   }
 

@@ -12,7 +12,7 @@ import { Batcher, deleteInBatches } from '../../internal/batcher.js';
 import type { CommonName } from './dialects/sql-dialect.js';
 import { all, run, seqList, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { FAILED_BATCH_SIZE, removeOldestFailed } from './failed-jobs-pruner.js';
+import { FAILED_BATCH_SIZE } from './failed-jobs-pruner.js';
 import { isStorableId, seqsOf, storedFailedJobOf } from './job-row.js';
 import type { Notifications } from './notifications.js';
 import { lookupsBy, MAX_LOOKUPS } from './row-lookups.js';
@@ -102,9 +102,19 @@ export class SqlFailedJobs {
     const last = Number((await this.#read('lastFailed'))[0]?.['seq'] ?? 0);
     let flushed = 0;
     for (let after = 0; after < last;) {
-      const range = { queue, after, last };
-      const batch = await this.#run((session, dialect) =>
-        removeOldestFailed(session, dialect, range, (failedAt) => failedAt < time.getTime()),
+      const range = { queue: queue ?? null, after, last, limit: FAILED_BATCH_SIZE };
+      const batch = await this.#run((session, { sql }) =>
+        // SQLite could otherwise give the position of a job that has just been retried to a new failure.
+        session.atomically(async () => {
+          const rows = await all(
+            session,
+            queue === undefined ? sql.oldestFailed : sql.oldestFailedOfQueue,
+            range,
+          );
+          const seqs = seqsOf(rows.filter((row) => Number(row['failed_at']) < time.getTime()));
+          const removed = seqs.length === 0 ? 0 : await run(session, sql.removeFailed, seqList(seqs));
+          return { removed, lastRead: seqsOf(rows).at(-1) };
+        }),
       );
       flushed += batch.removed;
       after = batch.lastRead ?? last;

@@ -45,6 +45,7 @@ import {
   type StoreOptions,
   type StoreOutcome,
   type WaitOptions,
+  type WatchingWorker,
 } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
 import { clearMatching, clearUngrouped } from './clear-matching.js';
@@ -111,6 +112,7 @@ export class SqlBackend
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly settlesBeforeReserveOfAnyQueue = true;
+  readonly watchingWorkers = new Set<WatchingWorker>();
   readonly lists: SqlJobLists;
   readonly inboxTable: SqlInbox;
   readonly #settings: SqlSettings;
@@ -144,7 +146,7 @@ export class SqlBackend
     this.#jobs = new SingleJobs(client);
     this.lists = new SqlJobLists(client, failedJobs !== null);
     this.#failed = new SqlFailedJobs(client, this.#notifications);
-    this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
+    this.#pruner = failedJobs && new FailedJobsPruner(client, failedJobs, this.watchingWorkers, warn);
     this.inboxTable = new SqlInbox(client, settings, this.#notifications, this.#pruner);
   }
 
@@ -229,13 +231,11 @@ export class SqlBackend
       const { queue: settledIn } = asSqlReceipt(settlement.receipt);
       if (settlement.operation !== 'extend' && this.#groups.limitsConcurrency(settledIn))
         this.#notifications.notify(settledIn);
-      if (settlement.operation === 'ack') {
+      if (settlement.operation === 'ack')
         for (const queue of readyQueuesOf(settlement.followUps)) this.#notifications.notify(queue);
-      } else if (settlement.operation === 'fail') {
-        failedIn.push(settledIn);
-      } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
+      if (settlement.operation === 'fail') failedIn.push(settledIn);
+      if ('delaySeconds' in settlement && settlement.delaySeconds === 0)
         this.#notifications.notify(settledIn);
-      }
     }
     if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
     return outcomes;

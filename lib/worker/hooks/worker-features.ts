@@ -10,6 +10,7 @@ import { failedJobHook } from './failed-job-hook.js';
 import { pausedQueues } from './paused-queues.js';
 import { runTimers } from './run-timers.js';
 import { starvedQueues } from './starved-queues.js';
+import { showQueues } from './watched-queues.js';
 
 interface Parts {
   readonly alone: RunAlone;
@@ -35,6 +36,7 @@ export function workerFeatures(
     chunks,
     failedJobHook(log),
     runTimers(connection, log),
+    showQueues(connection, worker),
     pausedQueues(backend, options.queues, log),
     starvedQueues(connection, worker, slots, (queue) => unstarted().some(({ job }) => job.queue === queue)),
   ];

@@ -58,6 +58,7 @@ describeOnEachDatabase('failed jobs', (driver) => {
     const { backend, warnings, execute } = await open({ maxCount: 7, maxAgeSeconds: 3_600 });
     await failAll(backend, jobsOf(5, 'old'));
     await execute('update kinetis_queue_failed_jobs set failed_at = 0');
+    await failAll(backend, jobsOf(1, 'old'));
     await failAll(backend, jobsOf(10));
     await waitFor('both warnings', () => warnings.length >= 2);
     expect(warnings).toEqual([expect.stringMatching(/\b5\b.*"old"/), expect.stringMatching(/\b3\b.*"mail"/)]);

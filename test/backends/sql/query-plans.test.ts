@@ -54,7 +54,6 @@ const constantCost: StatementName[] = [
   'bodies',
   'clearGiven',
   'countReady',
-  'nextFailedQueue',
 ];
 
 describe('the plans of the statements on SQLite', () => {

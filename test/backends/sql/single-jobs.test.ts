@@ -3,7 +3,6 @@ import type { JoiningStateStore } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
-import { waitFor } from '../../support/eventually.js';
 import { newJob, openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { newDatabase, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
 import { databaseAt, describeOnEachDatabase, KIND, write } from '../../support/sql/state.js';
@@ -70,25 +69,6 @@ describeOnEachDatabase('single jobs', (driver) => {
     await backend.rescheduleJob('mail', job.id, { delaySeconds: 0 });
     await waiting;
     expect(await backend.reserve(['mail'], 1)).toHaveLength(1);
-  });
-
-  it('that failed in a quiet queue are pruned although another queue keeps its own longer', async () => {
-    const { connection, execute } = await databaseAt(1, driver);
-    const failIn = async (queue: string, options: object) => {
-      const backend = await openBackend({ connection, ...options });
-      await backend.store([newJob({ queue })]);
-      await backend.settle(
-        (await backend.reserve([queue], 1)).map(({ receipt }) => SETTLEMENTS.fail(receipt)),
-      );
-      return backend;
-    };
-    for (const queue of ['long', 'none', 'quiet']) await failIn(queue, {});
-    await execute('update kinetis_queue_failed_jobs set failed_at = failed_at - 7200000');
-    const queues = { long: { maxAgeSeconds: Infinity }, none: false };
-    const backend = await failIn('mail', { failedJobs: { maxAgeSeconds: 3_600, queues } });
-    const kept = async () => (await backend.listFailed({ limit: 10 })).jobs.map(({ queue }) => queue);
-    await waitFor('the pruning', async () => (await kept()).length <= 2);
-    expect(await kept()).toEqual(['mail', 'long']);
   });
 
   it('are found with their records in a transaction whose push was a duplicate', async () => {

@@ -1,7 +1,7 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
-import { queuesOf, seqsOf } from '../job-row.js';
+import { seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { tryPermission } from '../permissions.js';
 import type { INBOX_STATEMENTS } from '../inbox/statements.generated.js';
@@ -17,6 +17,7 @@ import {
   type AckAndReserve,
   type FencedSettlement,
   type InsertOptions,
+  type AgeBatch,
   type PruningBatch,
   type ReserveRequest,
   SqlDialect,
@@ -211,23 +212,16 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     }
   }
 
-  async pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<string[]> {
-    return this.#removeFailed(session, await all(session, this.sql.pickOldFailed, { maxAgeMs, limit }));
+  async pruneOlder(session: SqlSession, batch: AgeBatch): Promise<number> {
+    return this.#removeFailed(session, await all(session, this.sql.pickOldFailed, batch));
   }
 
-  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
+  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<number> {
     return this.#removeFailed(session, await all(session, this.sql.pickManyFailed, batch));
   }
 
-  /** Deletes each queue's rows separately, because another worker may delete some first and the counts must be exact. */
-  async #removeFailed(session: SqlSession, picked: readonly SqlRow[]): Promise<string[]> {
-    const deleted: string[] = [];
-    for (const queue of new Set(queuesOf(picked))) {
-      const seqs = seqsOf(picked.filter((row) => row['queue'] === queue));
-      const count = await run(session, this.sql.removeFailed, seqList(seqs));
-      deleted.push(...Array.from({ length: count }, () => queue));
-    }
-    return deleted;
+  async #removeFailed(session: SqlSession, picked: readonly SqlRow[]): Promise<number> {
+    return picked.length === 0 ? 0 : run(session, this.sql.removeFailed, seqList(seqsOf(picked)));
   }
 
   /** The lock belongs to the connection, because statements that change tables commit any open transaction. */

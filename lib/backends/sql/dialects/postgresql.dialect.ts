@@ -26,6 +26,7 @@ import {
   groupsOf,
   inOrder,
   type InsertOptions,
+  type AgeBatch,
   type PruningBatch,
   type ReserveRequest,
   SqlDialect,
@@ -232,12 +233,12 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return entries.map(({ receipt }) => applied.has(receipt.key));
   }
 
-  async pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneOldFailed, { maxAgeMs, limit }));
+  pruneOlder(session: SqlSession, batch: AgeBatch): Promise<number> {
+    return run(session, this.sql.pruneOldFailed, batch);
   }
 
-  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneManyFailed, batch));
+  pruneExcess(session: SqlSession, batch: PruningBatch): Promise<number> {
+    return run(session, this.sql.pruneManyFailed, batch);
   }
 
   override async retryOneFailed(session: SqlSession, id: string, serial?: number) {

@@ -202,9 +202,9 @@ export abstract class SqlDialect<Name extends string = never> {
    */
   abstract settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]>;
 
-  /** Both delete up to `limit` failed jobs that the retention no longer covers, and return the queue of each. */
-  abstract pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<readonly string[]>;
-  abstract pruneExcess(session: SqlSession, batch: PruningBatch): Promise<readonly string[]>;
+  /** Both delete a batch of one queue's failed jobs that the retention no longer covers, and return how many. */
+  abstract pruneOlder(session: SqlSession, batch: AgeBatch): Promise<number>;
+  abstract pruneExcess(session: SqlSession, batch: PruningBatch): Promise<number>;
 
   /** Runs a migration while no other process runs one. It is atomic if the database supports that. */
   abstract exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T>;
@@ -284,6 +284,8 @@ export abstract class SqlDialect<Name extends string = never> {
     return failed.filter((row) => keys.has(uniqueKeyOf(row)));
   }
 }
+
+export type AgeBatch = Readonly<{ queue: string; maxAgeMs: number; limit: number }>;
 
 /** `seq` and `countedAt` are from `newestExcess`. */
 export type PruningBatch = Readonly<{ queue: string; seq: number; countedAt: number; limit: number }>;

@@ -8,15 +8,7 @@ import {
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
-import {
-  columnsOf,
-  encodeStoredBody,
-  extensionMsOf,
-  hasGroup,
-  insertOf,
-  queuesOf,
-  returnOf,
-} from '../job-row.js';
+import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, insertOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { storedStackOf } from '../stored-stack.js';
 import type { TableNames } from '../tables.js';
@@ -26,6 +18,7 @@ import {
   type FencedSettlement,
   inOrder,
   type InsertOptions,
+  type AgeBatch,
   type PruningBatch,
   type ReserveRequest,
   SqlDialect,
@@ -156,12 +149,12 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     }
   }
 
-  async pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneOldFailed, { maxAgeMs, limit }));
+  pruneOlder(session: SqlSession, batch: AgeBatch): Promise<number> {
+    return run(session, this.sql.pruneOldFailed, batch);
   }
 
-  async pruneExcess(session: SqlSession, batch: PruningBatch): Promise<string[]> {
-    return queuesOf(await all(session, this.sql.pruneManyFailed, batch));
+  pruneExcess(session: SqlSession, batch: PruningBatch): Promise<number> {
+    return run(session, this.sql.pruneManyFailed, batch);
   }
 
   exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {

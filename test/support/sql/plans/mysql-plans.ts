@@ -63,7 +63,6 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   scan: { ...RANGE, limit: 1_000 },
   bodies: { seqs: HELD },
   clearGiven: { seqs: HELD },
-  nextFailedQueue: {},
 };
 
 interface TableNode {

@@ -83,7 +83,6 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   scan: { ...RANGE, limit: 1_000 },
   bodies: { seqs: HELD },
   clearGiven: { seqs: HELD },
-  nextFailedQueue: {},
 };
 
 interface PlanNode {

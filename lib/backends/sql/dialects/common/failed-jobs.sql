@@ -8,10 +8,6 @@ with recursive found (queue) as (
 )
 select queue from found where queue is not null;
 
--- name: nextFailedQueue
--- Returns the next queue by name that has failed jobs.
-select queue from kinetis_queue_failed_jobs where queue > :queue order by queue limit 1;
-
 -- name: findFailed
 -- Returns the failed jobs that have these ids.
 select
@@ -70,7 +66,7 @@ limit 1 offset /*if postgresql: (select :offset::bigint) */ /*if sqlite mysql: :
 
 -- name: oldestFailed
 -- Returns the oldest failed jobs in a range of positions.
-select seq, failed_at, kinetis_now() as now from kinetis_queue_failed_jobs
+select seq, failed_at from kinetis_queue_failed_jobs
 where /*if of queue: queue = :queue and */ seq > :after and seq <= :last
 order by seq
 limit kinetis_limit();

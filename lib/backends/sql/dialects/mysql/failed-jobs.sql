@@ -35,16 +35,20 @@ straight_join kinetis_queue_failed_jobs force index (primary) on seq = given.wan
 delete from kinetis_queue_failed_jobs /*if of queue: where queue = :queue */ order by seq limit :limit;
 
 -- name: pickOldFailed
--- Returns a batch of failed jobs that are older than the retention. Rows that another worker has locked are skipped.
-select seq, queue from kinetis_queue_failed_jobs
+-- Reads a batch of a queue's oldest failed jobs, and returns those that are older than the retention. Rows that another worker
+-- has locked are skipped.
+select seq
+from (
+  select seq as wanted from kinetis_queue_failed_jobs force index (kinetis_queue_failed_jobs_queue)
+  where queue = :queue order by seq limit :limit
+) as oldest
+straight_join kinetis_queue_failed_jobs failed force index (primary) on seq = oldest.wanted
 where failed_at < kinetis_now() - :maxAgeMs
-order by failed_at
-limit :limit
-for update skip locked;
+for update /*!80001 of failed */ skip locked;
 
 -- name: pickManyFailed
 -- Returns a batch of a queue's failed jobs up to a position. Rows that another worker has locked are skipped.
-select seq, queue from kinetis_queue_failed_jobs
+select seq from kinetis_queue_failed_jobs
 where queue = :queue and seq <= :seq
 order by seq
 limit :limit

@@ -10,16 +10,16 @@ where seq = any (array(
 ));
 
 -- name: pruneOldFailed
--- Deletes a batch of failed jobs that are older than the retention.
+-- Reads a batch of a queue's oldest failed jobs, and deletes those that are older than the retention. The range of queues is
+-- explained in `failedEnds`.
 delete from kinetis_queue_failed_jobs
 where seq = any (array(
   select seq from kinetis_queue_failed_jobs
-  where failed_at < kinetis_now() - :maxAgeMs::bigint
-  order by failed_at
-  limit :limit::bigint
+  where failed_at + 0 < kinetis_now() - :maxAgeMs::bigint and seq = any (array(
+    select seq from kinetis_queue_failed_jobs where queue >= :queue and queue <= :queue order by queue, seq limit kinetis_limit()
+  ))
   for update skip locked
-))
-returning queue;
+));
 
 -- name: pruneManyFailed
 -- Deletes a batch of a queue's failed jobs up to a position. The range of queues is explained in `failedEnds`.
@@ -31,8 +31,7 @@ where seq = any (array(
     select seq from kinetis_queue_failed_jobs where queue >= :queue and queue <= :queue order by queue, seq limit kinetis_limit()
   ))
   for update skip locked
-))
-returning queue;
+));
 
 -- name: retryOneFailed
 -- Does the work of lockFailed, retryFailed and removeFailed for one job. A null serial matches any.
