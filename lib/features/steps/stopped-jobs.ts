@@ -106,7 +106,16 @@ export class StoppedJobs {
 
   /** Whether only this record can still bring the job back. */
   async isUnlisted(id: string, stopped: StoppedJob): Promise<boolean> {
-    return !mayBeListed(stopped) || isDeleted(this.#parts.tracker, id, stopped.queue);
+    if (!mayBeListed(stopped)) return true;
+    return !this.#mayBeKeptByOthers(stopped) && isDeleted(this.#parts.tracker, id, stopped.queue);
+  }
+
+  /** Any application's worker may get the timer. If it keeps no failed jobs, it cannot see those that other workers keep. */
+  #mayBeKeptByOthers(stopped: StoppedJob): boolean {
+    const { connection } = this.#parts.tracker;
+    return (
+      mayBeListed(stopped) && !keepsFailedJobs(connection.backend) && connection.isOthersQueue(stopped.queue)
+    );
   }
 
   /** Whether the parent or the batch of a job can still retry it. */
@@ -359,6 +368,7 @@ export class StoppedJobs {
     if (!expiresSoon(stopped, now)) return stopped.deadlineAt;
     const canBeRetried =
       isNeeded ||
+      this.#mayBeKeptByOthers(stopped) ||
       (keepsFailedJobs(backend) && (await inKnownQueue(backend).findFailed(id, stopped.queue)) !== null);
     if (!canBeRetried) return stopped.deadlineAt;
     await this.#keepThrough(id, now);
