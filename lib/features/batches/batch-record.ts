@@ -72,7 +72,7 @@ export interface BatchRecord extends Pick<BatchStatus, 'kind' | 'name' | 'state'
   readonly tallies: Readonly<Record<number, Tally>>;
   /** A `due` callback must be pushed. */
   readonly callbacks: Readonly<Partial<Record<Callback, 'held' | 'due' | 'pushed'>>>;
-  /** The option `retentionSeconds`. */
+  /** The option `retentionSeconds`. Without that, a batch gets its default when it succeeds. */
   readonly retentionMs?: number | undefined;
   /** `retry()` may have replaced a failed member with a copy. */
   readonly isRetried?: true;

@@ -190,7 +190,7 @@ export class BatchRecords extends Records<BatchRecord> {
         const before = batchIn(await this.withDeadline(id, current));
         due = [];
         if (before === null || stored === null) return undefined;
-        const batch = concluded(change(before, current.now), current.now);
+        const batch = this.#withRetention(concluded(change(before, current.now), current.now));
         if (JSON.stringify(batch) === current.record?.value) return undefined;
         isCancelled = batch.state === 'cancelled' && stored.state !== 'cancelled';
         if (isCancelled) await noteCancellation(this.#tracker, id, { isBatch: true });
@@ -204,6 +204,12 @@ export class BatchRecords extends Records<BatchRecord> {
         .onBatchCancelled(id)
         .catch(() => undefined);
     return { view, due };
+  }
+
+  /** The process that ends a batch stores its retention, because the worker that gets its timer may have a shorter history. */
+  #withRetention(batch: BatchRecord): BatchRecord {
+    const needsRetention = batch.state === 'succeeded' && batch.retentionMs === undefined;
+    return needsRetention ? { ...batch, retentionMs: this.#retentionMs } : batch;
   }
 
   /** Returns when a batch is removed. Members that are only late keep a failed batch, because it can still succeed. */
