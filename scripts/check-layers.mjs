@@ -49,7 +49,7 @@ const LAYERS = {
   health: [...CORE, 'module', '@nestjs/terminus'],
   'bull-board': [...CORE, 'module', '@bull-board/api'],
   dashboard: CORE,
-  cli: [...CORE, 'module', 'dashboard', 'bullmq', 'backends/redis'],
+  cli: [...CORE, 'module', 'dashboard', 'bullmq', 'backends/redis', 'jiti', 'typescript'],
   bullmq: [...CORE, 'module', 'backends/redis', 'cron-parser'],
   testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],

@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { identityOf, QueueConfigurationException } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
@@ -13,11 +14,13 @@ export interface NamedFile {
   readonly label: string;
 }
 
-/** Loads an ES or CommonJS module. Its default export is an object of backends, or a function that returns one. */
+const TYPESCRIPT = /\.[cm]?ts$/;
+
+/** Loads an ES or CommonJS module, in JavaScript or TypeScript. Its default export is an object of backends, or a function that returns one. */
 export async function readConfigFile({ path, label }: NamedFile): Promise<ConnectionFactories> {
   let connections: unknown;
   try {
-    connections = await connectionsOf(await import(pathToFileURL(path).href));
+    connections = await (TYPESCRIPT.test(path) ? loadTypeScript(path) : loadWithNode(path));
   } catch (cause) {
     throw new QueueConfigurationException(`${label} could not be loaded: ${whyNotLoaded(path, cause)}`, {
       cause,
@@ -38,6 +41,37 @@ export async function readConfigFile({ path, label }: NamedFile): Promise<Connec
     );
   }
   return connections as ConnectionFactories;
+}
+
+async function loadWithNode(path: string): Promise<unknown> {
+  return connectionsOf(await import(pathToFileURL(path).href));
+}
+
+/** Bun, a loader such as tsx and newer versions of Node run TypeScript themselves, but Node knows no aliases or decorators. */
+async function loadTypeScript(path: string): Promise<unknown> {
+  try {
+    return await withoutModuleTypeWarnings(() => loadWithNode(path));
+  } catch {
+    const { importTypeScript } = await import('./typescript-file.js');
+    return connectionsOf(await importTypeScript(path));
+  }
+}
+
+/** For `import` in a CommonJS project, Node advises "type": "module" in package.json, which would break that project. */
+async function withoutModuleTypeWarnings(load: () => Promise<unknown>): Promise<unknown> {
+  const listeners = process.listeners('warning');
+  function filter(warning: Error): void {
+    if (!warning.message.includes('"type": "module"')) for (const listener of listeners) listener(warning);
+  }
+  process.removeAllListeners('warning').on('warning', filter);
+  try {
+    return await load();
+  } finally {
+    // Node emits a warning on the next tick.
+    await setImmediate();
+    process.off('warning', filter);
+    for (const listener of listeners) process.on('warning', listener);
+  }
 }
 
 /**
@@ -63,8 +97,10 @@ async function connectionsOf({ default: exported }: { default?: unknown }): Prom
 }
 
 function whyNotLoaded(path: string, error: unknown): string {
-  if (!existsSync(path)) return `${path} does not exist. Build the application first, or correct the path.`;
-  if (Object(error).code === 'ERR_UNKNOWN_FILE_EXTENSION' && /\.[cm]?ts$/.test(path))
-    return 'this version of Node cannot run TypeScript. Name the compiled file, such as dist/queue.config.js.';
-  return error instanceof Error ? error.message : describe(error);
+  if (existsSync(path)) return error instanceof Error ? error.message : describe(error);
+  const advice = TYPESCRIPT.test(path)
+    ? 'Correct the path. In a production image, copy the file, its imports and tsconfig.json into the image.'
+    : 'Build the application first, or correct the path. If your build makes only bundles, as in a Nest monorepo, ' +
+      'name the TypeScript file instead.';
+  return `${path} does not exist. ${advice}`;
 }

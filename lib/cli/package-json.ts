@@ -21,15 +21,27 @@ export interface Project {
 
 /** Only the nearest file counts. In a monorepo, one further up may configure another application. */
 export function findProject(folder: string): Project | null {
-  const file = join(folder, 'package.json');
-  if (!existsSync(file)) return dirname(folder) === folder ? null : findProject(dirname(folder));
+  const file = nearestPackageJson(folder);
+  if (file === null) return null;
   const { [KEY]: settings = {}, dependencies, devDependencies } = readPackageJson(file);
   const packages = Object.keys({ ...dependencies, ...devDependencies });
   return {
     ...parseOptions(`"${KEY}" in ${file}`, SETTINGS, settings, QueueConfigurationException),
-    folder,
+    folder: dirname(file),
     dependsOnMikroOrm: packages.some((name) => name.startsWith('@mikro-orm/')),
   };
+}
+
+/** The "type" of the nearest package.json. */
+export function packageTypeIn(folder: string): unknown {
+  const file = nearestPackageJson(folder);
+  return file === null ? undefined : readPackageJson(file)['type'];
+}
+
+function nearestPackageJson(folder: string): string | null {
+  const file = join(folder, 'package.json');
+  if (existsSync(file)) return file;
+  return dirname(folder) === folder ? null : nearestPackageJson(dirname(folder));
 }
 
 /** A broken file stops a command only if it has settings for the CLI, which would otherwise use another server. */
