@@ -61,7 +61,7 @@ export async function checkCompatibility(args) {
   mkdirSync(WORK, { recursive: true });
   const releases = Object.values(RELEASED_COMMITS).map((commit) => buildRelease(commit, join(WORK, commit)));
   await finishAll([...releases, ensureBuilt('lib')]);
-  assertBreaksMatch(join(root, 'dist/lib'));
+  assertBreaksMatch(join(root, 'dist/lib'), join(root, 'migrations'));
   if (args[0] === '--self-test') return selfTest(args[1]);
   const tags = args.includes('--release') ? 'release' : '!release';
   return runChecks([`--tagsFilter=${tags}`, ...args.filter((arg) => arg !== '--release')]);

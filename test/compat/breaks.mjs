@@ -263,19 +263,37 @@ export const BREAKS = [
     check: names('commands .* of .?0.4.0'),
     evidence: 'owing',
   },
+  {
+    name: 'a renamed export of 0.5.0',
+    replace: renamed('isIsolatedProcess'),
+    check: names('exported values of .?0.5.0'),
+    evidence: 'isIsolatedProcess',
+  },
+  {
+    name: 'a renamed log event of 0.5.0',
+    replace: relabelled('inbox.postponed'),
+    check: names('log event names of .?0.5.0'),
+    evidence: 'inbox.postponed',
+  },
+  {
+    name: 'an edited migration of 0.5.0',
+    replace: [/^ {2}priority integer,$(?=\n {2}unique_key text,)/m, '  priority smallint,'],
+    check: names('migrations'),
+    evidence: '0004_kinetis_queue.sql',
+  },
   ...STORY_BREAKS,
 ];
 
-/** The paths and texts of the code and the declarations in `folder`. */
+/** The paths and texts of the code, the declarations and the migrations in `folder`. */
 function sourcesIn(folder) {
   return readdirSync(folder, { recursive: true })
-    .filter((file) => /\.(js|d\.ts)$/.test(file))
+    .filter((file) => /\.(js|d\.ts|sql)$/.test(file))
     .map((file) => [join(folder, file), readFileSync(join(folder, file), 'utf8')]);
 }
 
 /** Throws if the code has changed so that a break would leave it intact. */
-export function assertBreaksMatch(folder) {
-  const sources = sourcesIn(folder);
+export function assertBreaksMatch(...folders) {
+  const sources = folders.flatMap(sourcesIn);
   const outdated = BREAKS.filter(({ replace }) =>
     sources.every(([, text]) => text.replace(...replace) === text),
   );

@@ -3,14 +3,17 @@ import * as bullmqFlows from './features/bullmq-flows.js';
 import * as bullmq from './features/bullmq.js';
 import { Deploy, type Story } from './features/deploy.js';
 import * as diagnostics from './features/diagnostics.js';
+import * as inbox from './features/inbox.js';
+import * as isolation from './features/isolation.js';
 import * as keyOwners from './features/key-owners.js';
 import * as keys from './features/keys.js';
 import * as limits from './features/limits.js';
 import * as operations from './features/operations.js';
-import * as orderedKeys from './features/ordered-keys.js';
 import * as outbox from './features/outbox.js';
 import * as owedUndos from './features/owed-undos.js';
+import * as placedKeys from './features/placed-keys.js';
 import * as repairs from './features/repairs.js';
+import * as runs from './features/runs.js';
 import * as sensitiveSteps from './features/sensitive-steps.js';
 import { newSetup, type SetupName, SETUPS } from './features/setups.js';
 import * as statuses from './features/statuses.js';
@@ -28,12 +31,12 @@ const STORIES: Record<string, Record<string, Story>> = {
     ...owedUndos,
     ...trees,
     ...keyOwners,
-    ...orderedKeys,
     ...repairs,
     ...diagnostics,
     ...bullmqFlows,
     ...sensitiveSteps,
   },
+  '0.5.0': { ...inbox, ...isolation, ...runs, ...placedKeys },
 };
 
 /** KINETIS_COMPAT_STORY selects the stories whose names begin with its value. */
@@ -55,11 +58,12 @@ function testDeploy(
 ): void {
   const [writer, reader] = kind === 'upgrade from' ? [release, current] : [current, release];
   const run = async (name: SetupName) =>
-    new Deploy(await newSetup(name, release.isAtLeast('0.3.0')), { writer, reader }).run(storiesOf(release));
+    new Deploy(await newSetup(name, release), { writer, reader }).run(storiesOf(release));
   scenario(`stored work finishes after the ${kind} ${release.name}`, SETUPS, run, inCi);
 }
 
 testDeploy('upgrade from', previousRelease, ['postgres', 'redis']);
 testDeploy('rollback to', previousRelease, ['mariadb']);
 // Version 0.1.0 has only plain jobs.
-for (const release of releases.slice(1, -1)) testDeploy('upgrade from', release, ['sqlite']);
+for (const release of releases.slice(1, -1))
+  testDeploy('upgrade from', release, release === releases.at(-2) ? ['sqlite'] : []);

@@ -1,10 +1,18 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
 import { assert, describe, test } from 'vitest';
 import { brokenTypes } from './broken-types.js';
 import { cli, outputOf } from './processes.js';
-import { current, findAll, readAll, type Release, releases, type Version } from './versions.js';
+import {
+  current,
+  findAll,
+  previousRelease,
+  readAll,
+  type Release,
+  releases,
+  type Version,
+} from './versions.js';
 
 /** The text of those pages that the release has. */
 function pagesOf({ source }: Release, ...names: string[]): string {
@@ -95,6 +103,20 @@ describe('released names still exist', () => {
     }
   });
 
+  // A database that has applied a migration never gets a later edit of it.
+  test(`the migrations of ${previousRelease.name}, unchanged`, () => {
+    const [before, now] = [previousRelease, current].map(({ packageFolder }) =>
+      join(packageFolder, 'migrations'),
+    );
+    const files = readdirSync(before!, { recursive: true, encoding: 'utf8' }).filter((file) =>
+      file.endsWith('.sql'),
+    );
+    assert.isNotEmpty(files);
+    const textOf = (folder: string, file: string) => readFileSync(join(folder, file), 'utf8');
+    const edited = files.filter((file) => textOf(before!, file) !== textOf(now!, file));
+    assert(edited.length === 0, `Edited after the release: ${edited.join(', ')}. Add a migration instead.`);
+  });
+
   test.for(releases)('worker flags of $name', async (release) => {
     await assertFlagsKept(release, (version, args) => outputOf(version, ['worker.js', ...args]));
   });
@@ -129,7 +151,7 @@ describe('released names still exist', () => {
   // Most events need a fault, so only the common ones are observed in a running worker.
   test.for(releases)('log event names of $name', async (release) => {
     const pages = pagesOf(release, 'operations.md', 'observability.md', 'reference/telemetry.md');
-    assertInCode(findAll(pages, /^\| `((?:job|worker|schedule|outbox|timer)\.[a-z-]+)`/gm));
+    assertInCode(findAll(pages, /^\| `((?:job|worker|schedule|outbox|inbox|timer)\.[a-z-]+)`/gm));
     assertKept(await probe(release, 'events'), await probe(current, 'events'));
   });
 });

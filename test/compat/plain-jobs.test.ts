@@ -1,9 +1,7 @@
-import { Client } from 'pg';
 import { expect } from 'vitest';
-import { PAYLOAD } from './app/payload.js';
 import { type Backend, BACKENDS, migrate, newStore, SQL_BACKENDS } from './backends.js';
 import { cli, type PlainClient, startClient, Worker } from './processes.js';
-import { eventually, onScenarioEnd, scenario } from './scenario.js';
+import { eventually, scenario } from './scenario.js';
 import { current, type Environment, previousRelease, type Release, releases } from './versions.js';
 
 /** The states that every backend has. `hasLeases` is false on RabbitMQ, where a reservation ends with its process. */
@@ -163,50 +161,4 @@ async function drainTogether(released: Release, backend: Backend): Promise<void>
 
 scenario(`${previousRelease.name} and current processes drain one queue together`, BACKENDS, (backend) =>
   drainTogether(previousRelease, backend),
-);
-
-async function runNextToInbox(backend: Backend): Promise<void> {
-  const env: Environment = { ...(await newStore(backend)), QUEUE_SCHEMA_GRACE: '0' };
-  await migrate(previousRelease, env);
-  const oldClient = await startClient(previousRelease, env);
-  const oldWorker = new Worker(previousRelease, env, '--queue=shared');
-  await oldClient.call('push', 'shared', 'pushed');
-  await oldWorker.until(() => oldWorker.messages.length === 1);
-
-  await migrate(current, { ...env, QUEUE_INBOX: 'true' });
-  const { DB_HOST: host, DB_PORT: port, DB_USER: user, DB_PASSWORD: password, DB_DATABASE: database } = env;
-  const producer = new Client({ host, port: Number(port), user, password, database });
-  await producer.connect();
-  onScenarioEnd(() => producer.end());
-  const { metadata, ...payload } = PAYLOAD;
-  const insert = (label: string, priority: number) =>
-    producer.query(
-      "insert into kinetis_queue_inbox (name, queue, args, metadata, priority) values ('Report', 'shared', $1, $2, $3)",
-      [{ label, behaviour: 'succeed', ...payload }, metadata, priority],
-    );
-  await insert('converted', 0);
-  await insert('invalid priority', 2 ** 31 - 1);
-  const converter = new Worker(current, { ...env, QUEUE_INBOX: 'true' }, '--queue=other');
-  await oldWorker.until(() => oldWorker.messages.length === 2);
-  await converter.stop();
-
-  // The released code stores the failed row as a job, which its worker cannot rebuild and fails again.
-  const failedRow = () =>
-    eventually(async () => {
-      const failed = await oldClient.call('failed', 'shared');
-      expect(failed).toHaveLength(1);
-      return failed[0]!.id;
-    });
-  expect(await oldClient.call('retry', 'shared', await failedRow())).toBe('retried');
-  const client = await startClient(current, env);
-  expect(await client.call('retry', 'shared', await failedRow())).toBe('retried');
-  const { rows } = await producer.query('select args::json from kinetis_queue_inbox');
-  expect(rows).toMatchObject([{ args: { label: 'invalid priority', data: PAYLOAD.data } }]);
-  expect(oldWorker.messages).toMatchObject([{ label: 'pushed' }, { label: 'converted', ...PAYLOAD }]);
-}
-
-scenario(
-  `a worker of ${previousRelease.name} runs the jobs of the inbox, but no failed row`,
-  ['postgres'],
-  runNextToInbox,
 );

@@ -14,6 +14,8 @@ const tool = (path: string) => nearby(`../../node_modules/${path}`);
 /** These programs set `QueueTypes`, which applies to a whole compilation. */
 const WITH_QUEUE_TYPES = ['*/sample/queue-types.ts', '*/test/package/types/cases/strict-jobs/*.ts'];
 
+const MIXED_PROGRAM = 'test/bullmq/support/mixed-program.ts';
+
 function foldersOf(release: Release) {
   return release.isAtLeast('0.4.0')
     ? {
@@ -34,7 +36,9 @@ function copyPrograms(release: Release): string[] {
     cpSync(join(release.source, path), join(folder, path), { recursive: true });
   const pages = readAll(join(release.source, 'docs'), '.md').join('\n');
   const { guide, types } = foldersOf(release);
-  const paths = ['sample', guide, types, ...findAll(pages, /<!-- file: (\S+\.ts)\b/g)];
+  // The recipes need ORMs and other libraries that this project does not install.
+  const shown = findAll(pages, /<!-- file: (\S+\.ts)\b/g).filter((path) => !path.startsWith('test/recipes/'));
+  const paths = ['sample', guide, types, ...shown];
   allowMoreTypes(join(folder, types));
   if (release.isAtLeast('0.2.0')) {
     // Since 0.2.0, every example without a marker is a whole module.
@@ -49,7 +53,8 @@ function copyPrograms(release: Release): string[] {
     paths.push('extra');
   }
   if (release.isAtLeast('0.3.0')) switchBullMqProgram(folder);
-  if (release.isAtLeast('0.4.0')) paths.push('test/bullmq/support/mixed-program.ts');
+  // Later releases compiled it only without `exactOptionalPropertyTypes`, so it has a compilation of its own.
+  if (release.name === '0.4.0') paths.push(MIXED_PROGRAM);
   return paths.map((path) => `${release.name}/${path}`);
 }
 
@@ -76,7 +81,13 @@ function allowMoreTypes(folder: string): void {
 async function compile(): Promise<void> {
   const tsconfig = {
     extends: join(previousRelease.source, 'tsconfig.base.json'),
-    compilerOptions: { rootDir: '.', outDir: 'out', noUnusedLocals: false, noUnusedParameters: false },
+    compilerOptions: {
+      rootDir: '.',
+      outDir: 'out',
+      allowJs: true,
+      noUnusedLocals: false,
+      noUnusedParameters: false,
+    },
     include: releases.flatMap(copyPrograms),
     // The first starts the sample from the build of the repository.
     exclude: ['**/guide/readme.test.ts', '**/node_modules', ...WITH_QUEUE_TYPES],
@@ -87,6 +98,12 @@ async function compile(): Promise<void> {
     const modules = join(name, 'extra/node_modules');
     symlinkSync(join(current.folder, modules), join(current.folder, 'out', modules));
   }
+}
+
+async function compileAlone(program: string, compilerOptions: object = {}): Promise<void> {
+  const tsconfig = { extends: './tsconfig.json', compilerOptions, include: [program], exclude: [] };
+  writeFileSync(join(current.folder, 'tsconfig.alone.json'), JSON.stringify(tsconfig));
+  await current.node([tool('typescript-7/bin/tsc'), '--project', 'tsconfig.alone.json', '--noEmit']);
 }
 
 /** The conformance suite is slow, so it leaves out a guide's backend that the next release has kept unchanged. */
@@ -139,17 +156,20 @@ describe('released programs compile against the current package', () => {
     'the programs of $name that set QueueTypes compile',
     { tags: ['release'] },
     async (release) => {
-      for (const program of ['sample', `${foldersOf(release).types}/strict-jobs`]) {
-        const tsconfig = { extends: './tsconfig.json', include: [`${release.name}/${program}`], exclude: [] };
-        writeFileSync(join(current.folder, 'tsconfig.alone.json'), JSON.stringify(tsconfig));
-        await current.node([tool('typescript-7/bin/tsc'), '--project', 'tsconfig.alone.json', '--noEmit']);
-      }
+      for (const program of ['sample', `${foldersOf(release).types}/strict-jobs`])
+        await compileAlone(`${release.name}/${program}`);
     },
   );
 
+  test.for(releases.filter((release) => release.isAtLeast('0.5.0')))(
+    'the program of $name that mixes its types with those of BullMQ compiles',
+    { tags: ['release'] },
+    ({ name }) => compileAlone(`${name}/${MIXED_PROGRAM}`, { exactOptionalPropertyTypes: false }),
+  );
+
   test.for([
-    ['the guide examples pass their tests', 'test/{guide,docs/guide}/*.test.js'],
-    ['the examples of the testing guide pass', 'test/testing/guide/*.test.js'],
+    ['the guide examples pass their tests', 'test/{guide,docs/guide}/**/*.test.js'],
+    ['the examples of the testing guide pass', 'test/{testing/guide,docs/testing}/**/*.test.js'],
     ['the custom backend passes the conformance suite', 'test/**/own-backend/under-vitest.js'],
     ['a custom state store passes the conformance suite and serves the features', 'extra/custom-backend.js'],
   ])('%s', async ([, files]) => {

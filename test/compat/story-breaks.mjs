@@ -25,7 +25,7 @@ function storedBy(release) {
   });
 }
 
-const [storedBy030, storedBy040] = ['0.3.0', '0.4.0'].map(storedBy);
+const [storedBy030, storedBy040, storedBy050] = ['0.3.0', '0.4.0', '0.5.0'].map(storedBy);
 
 const renamedTimer = (name) => [new RegExp(`(?<=timerPrefix\\(")${name}"`, 'g'), `${name}2"`];
 const BROKER = 'rabbitmq with postgres';
@@ -73,8 +73,8 @@ export const STORY_BREAKS = [
   storedBy030('lost BullMQ deduplications', relabelled('original'), 'bullDeduplications', VIEWS),
   storedBy030('lost BullMQ schedulers', [/`bullmq\//g, '`schedulers/'], 'bullSchedulers', VIEWS),
   storedBy030('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the rest of the window'),
-  storedBy040('lost workers', [/`monitoring:/g, '`watching:'], 'workersAcrossVersions', 'the workers'),
-  storedBy040(
+  storedBy050('lost workers', [/`monitoring:/g, '`watching:'], 'workersAcrossVersions', 'the workers'),
+  storedBy050(
     'undos that are hidden from workers',
     renamed('hasUndo'),
     'keysOfParkedJobs',
@@ -194,4 +194,77 @@ export const STORY_BREAKS = [
     'a run of "bull successor"',
   ),
   storedBy040('lost BullMQ metrics', relabelled('totals'), 'bullMetrics', VIEWS),
+  storedBy050(
+    'misread times of inbox rows',
+    [/\brunAt - now/g, 'runAt / 1e3 - now'],
+    'waitingRows',
+    'the jobs',
+    'postgres',
+  ),
+  storedBy050(
+    'lost marks of failed inbox rows',
+    renamed('inboxRow'),
+    'failedRows',
+    'the retried row',
+    'sqlite',
+  ),
+  storedBy050(
+    'lost columns of failed inbox rows',
+    relabelled('inbox row'),
+    'failedRows',
+    'the retried row',
+    'mariadb',
+  ),
+  storedBy050(
+    'lost results of isolated jobs',
+    renamed('exactResult'),
+    'isolatedJobs',
+    'the result of the child',
+  ),
+  storedBy050('lost starts', renamed('ended'), 'longStartHistories', ''),
+  storedBy050('lost ends of starts', renamed('hasLatest'), 'continuedStartHistories', VIEWS),
+  storedBy050(
+    'misread outcomes of starts',
+    relabelled('parked'),
+    'continuedStartHistories',
+    'the starts',
+    'sqlite',
+    rollback,
+  ),
+  storedBy050('lost breakdowns', relabelled('activity:'), 'breakdowns', VIEWS),
+  storedBy050('misread breakdowns', [/"runs",(\s+)"runMs"/g, '"runMs",$1"runs"'], 'breakdowns', VIEWS),
+  storedBy050(
+    'lost runs of failed jobs on SQL',
+    [/kinetis-run: /g, 'run: '],
+    'breakdowns',
+    'the failures of the version',
+    'sqlite',
+  ),
+  storedBy050(
+    'lost runs of failed jobs on RabbitMQ',
+    renamed('failedRun'),
+    'breakdowns',
+    'the failures of the version',
+    BROKER,
+  ),
+  storedBy050(
+    'lost placed intents',
+    relabelled('key-placed'),
+    'placedInTransactions',
+    'job status',
+    'postgres',
+  ),
+  storedBy050(
+    'unreadable placed intents',
+    renamed('placedJob'),
+    'placedInTransactions',
+    'the replacement',
+    'sqlite',
+  ),
+  storedBy050(
+    'lost placed replacements',
+    renamed('asNext'),
+    'placedBehindCrashedJobs',
+    'retries of a replaced job',
+  ),
 ];

@@ -23,6 +23,7 @@ import {
   InterruptedStep,
   Step,
 } from './features.module.js';
+import { inboxOperations } from './inbox.js';
 import { PAYLOAD } from './payload.js';
 import type { Planned } from './workflow.js';
 
@@ -120,9 +121,11 @@ function scheduleOperations(schedules: QueueSchedules) {
   return {
     upsertSchedule: (name: string, spec: Spec, timing: Partial<ScheduleOptions>) =>
       schedules.upsert(name, { ...entry(spec), ...timing } as ScheduleOptions),
-    /** Leaves out the schedulers of the BullMQ classes, whose queues have a prefix. */
+    /** Leaves out the schedulers of the BullMQ classes, whose queues have a prefix, and a count that grows with the clock. */
     listSchedules: async () =>
-      (await schedules.list()).schedules.filter(({ name }) => !name.includes('shop--')),
+      (await schedules.list()).schedules
+        .filter(({ name }) => !name.includes('shop--'))
+        .map((each) => ({ ...each, ...(each.pause && { pause: { since: each.pause.since } }) })),
     pauseSchedule: (name: string) => schedules.pause(name),
     resumeSchedule: (name: string) => schedules.resume(name),
     removeSchedule: (name: string) => schedules.remove(name),
@@ -155,6 +158,11 @@ async function laterOperations(app: INestApplicationContext, queue: Queue, admin
       (await queue.push(workflowOf(name, plan), { queue: name, metadata, ...options })) as string,
     workflowBatch: async (name: string, plan: readonly Planned[]) =>
       (await queue.batch([{ job: workflowOf(name, plan), queue: name, metadata }])).id,
+    async pushIsolated(name: string, crashes: boolean) {
+      const { IsolatedStep } = await import('./isolated.js');
+      const job = new IsolatedStep(crashes, PAYLOAD.date, PAYLOAD.data);
+      return (await queue.push(job, { queue: name, metadata })) as string;
+    },
     signal: (id: string, name: string, data: unknown, options: { key?: string } = {}) =>
       queue.job(id).signal(name, data, options),
     signalAndCopyMessages,
@@ -190,6 +198,7 @@ async function operationsOf(app: INestApplicationContext) {
     ...batchOperations(queue, admin),
     ...scheduleOperations(await app.resolve(QueueSchedules)),
     ...outboxOperations(app),
+    ...inboxOperations,
     ...(hasSteps() ? await laterOperations(app, queue, admin) : (undefined as never)),
   };
 }

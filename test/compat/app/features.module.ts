@@ -1,4 +1,5 @@
-// An application that uses the features of version 0.2.0, and with APP_HAS_STEPS also those of later versions.
+// An application that uses the features of version 0.2.0, with APP_HAS_STEPS those of 0.3.0 and 0.4.0, and with
+// APP_HAS_ISOLATION those of 0.5.0.
 import 'reflect-metadata';
 import { Module, type Provider, type Type } from '@nestjs/common';
 import {
@@ -37,6 +38,10 @@ const BEHAVIOURS = {
   },
   'throw-once'({ attempts }) {
     if (attempts === 1) throw new Error('The first attempt fails.');
+  },
+  /** More often than a status has room for. */
+  'throw-often'({ attempts }) {
+    if (attempts <= 22) throw new Error(`Attempt ${attempts} fails.`);
   },
   async 'log-and-throw-once'(delivery) {
     await delivery.log(`Zoë ${delivery.attempts}`);
@@ -77,7 +82,8 @@ export class Step {
   }
 }
 
-export const isInterrupted = (queue: string): boolean => queue === 'crashing' || queue === 'handed-on';
+export const isInterrupted = (queue: string): boolean =>
+  ['crashing', 'handed-on', 'crashing-ordered'].includes(queue);
 
 /** A job for the worker that is killed. The next worker takes it over without a backoff. */
 @Job({ maxAttempts: 100, backoff: 0 })
@@ -94,6 +100,10 @@ export class InterruptedStep {
     return run(this, delivery);
   }
 }
+
+/** Only a worker that is fixed has this class. */
+@Job({ args: ['label', 'behaviour', 'date', 'data'] })
+class DeployedStep extends Step {}
 
 async function run({ label, behaviour, date, data }: Step, delivery: JobDelivery): Promise<unknown> {
   const { id, attempts, metadata, group, batchId, schedule, scheduledAt } = delivery;
@@ -115,6 +125,14 @@ async function laterProviders(): Promise<Provider[]> {
   return [...provideJobs(Workflow, InterruptedWorkflow), BullMq];
 }
 
+export const hasIsolation = (): boolean => process.env['APP_HAS_ISOLATION'] !== undefined;
+
+/** Versions before 0.5.0 cannot load this file. */
+async function isolatedProviders(): Promise<Provider[]> {
+  const { IsolatedStep } = await import('./isolated.js');
+  return provideJobs(IsolatedStep);
+}
+
 /** Only the healthy workers of the writer declare it. */
 function deletedSchedule(): Provider[] {
   if (process.env['APP_HAS_DELETED_SCHEDULE'] === undefined) return [];
@@ -131,6 +149,8 @@ function deletedSchedule(): Provider[] {
 export async function featuresModule(): Promise<Type> {
   const connections = connectionsOfEnvironment(hasSteps() ? { monitoring: true, appVersion: 'shop-1' } : {});
   const later = hasSteps() ? await laterProviders() : [];
+  if (hasIsolation()) later.push(...(await isolatedProviders()));
+  const isolation = hasIsolation() && { isolation: { entry: 'isolated-worker.js', maxProcesses: 1 } };
   const declared = provideSchedules({
     name: 'declared',
     everySeconds: 1,
@@ -140,8 +160,13 @@ export async function featuresModule(): Promise<Type> {
     job: () => new Step('declared schedule', 'succeed', PAYLOAD.date, PAYLOAD.data),
   });
   @Module({
-    imports: [KinetisQueueModule.forRoot({ connections })],
-    providers: [...provideJobs(Step, InterruptedStep), ...declared, ...deletedSchedule(), ...later],
+    imports: [KinetisQueueModule.forRoot({ connections, ...isolation })],
+    providers: [
+      ...provideJobs(Step, InterruptedStep, ...(isFixed() ? [DeployedStep] : [])),
+      ...declared,
+      ...deletedSchedule(),
+      ...later,
+    ],
   })
   class FeaturesModule {}
   return FeaturesModule;

@@ -22,17 +22,24 @@ const COMMON_QUEUES = [
   'parking',
   'retry-all',
   'measured',
+  'broken-down',
+  'isolated',
+  'restarted',
+  'sampled',
   'parents',
   'trimmed',
   'flushed',
   'handed-on',
 ];
 
+const CRASHING_QUEUES = ['crashing', 'forgotten', 'handed-on', 'crashing-ordered'];
+
 /**
  * What runs in each stage, and which queues it watches. Every healthy worker also watches the common and the limited queues.
  * Its process has BullMQ workers for the queues of its stage, `all` and `limited`.
  * - `writing`: a worker of the writer, on `early`.
- * - `crashing`: only a worker of the writer that cannot push, on `crashing`, `forgotten` and `handed-on`. It is then killed.
+ * - `quiet`: the same worker, once every story has finished the previous stage.
+ * - `crashing`: only a worker of the writer that cannot push, on `CRASHING_QUEUES`. It is then killed.
  * - `stopped`, `written`, `migrated` and `opened`: no worker. The two in the middle belong to `handOver()`.
  * - `finishing`: a worker of the reader, on `early`, `crashing` and `late`.
  * - `sharing`: that one, and in a rolling deploy a worker of the writer on `rejoined`.
@@ -40,6 +47,7 @@ const COMMON_QUEUES = [
  */
 const STAGES = [
   'writing',
+  'quiet',
   'crashing',
   'stopped',
   'written',
@@ -232,7 +240,7 @@ export class Deploy {
     } else if (stage === 'crashing') {
       await this.#stopWorkers();
       const bullmq: Environment = this.setup.isBroker ? {} : { APP_BULLMQ_QUEUES: 'crashing' };
-      this.#start(writer, { APP_LOSES_PUSHES: 'true', ...bullmq }, '--queue=crashing,forgotten,handed-on');
+      this.#start(writer, { APP_LOSES_PUSHES: 'true', ...bullmq }, `--queue=${CRASHING_QUEUES.join(',')}`);
     } else if (stage === 'stopped') {
       await this.#running.pop()?.kill();
     } else if (stage === 'migrated') {

@@ -38,11 +38,13 @@ export async function blockedSchedules(deploy: Deploy): Promise<void> {
   expect(await deploy.reader.call('removeSchedule', 'blocked')).toBe(true);
 }
 
+/** A worker keeps only its latest 20 kinds of errors until it merges them, so this error comes last. */
 export async function errorSamples(deploy: Deploy): Promise<void> {
-  await deploy.writer.call('push', { label: 'sampled', queue: 'early', behaviour: 'throw-once' });
+  await deploy.reach('quiet');
+  await deploy.writer.call('push', { label: 'sampled', queue: 'sampled', behaviour: 'throw-once' });
   await deploy.ran('sampled');
   const read = async (client: FeatureClient) =>
-    ((await client.call('admin', 'metrics', 'early')) as { errors: object[] }).errors;
+    ((await client.call('admin', 'metrics', 'sampled')) as { errors: object[] }).errors;
   // A worker that stops on a busy machine may give up its last report.
   await deploy.until(async () => expect(await read(deploy.writer)).not.toEqual([]));
   expect(await deploy.handOver(read)).not.toEqual([]);

@@ -1,6 +1,6 @@
 import type { Connections } from '../app/connections.js';
 import { type Backend, newStore } from '../backends.js';
-import type { Environment } from '../versions.js';
+import type { Environment, Release } from '../versions.js';
 
 /** The backend of the jobs, and after "with" that of the state store. */
 export const SETUPS = [
@@ -24,6 +24,7 @@ const LIMITS = {
 const GROUP_LIMITS = {
   tenants: {},
   ordered: { perGroup: { concurrency: 1, ordered: true } },
+  'crashing-ordered': { perGroup: { concurrency: 1, ordered: true } },
   metered: { perGroup: { rate: { max: 1, perSeconds: 3_600 } } },
 };
 
@@ -71,10 +72,16 @@ function connectionOf(env: Environment, options: object): Connections[string] {
   return ['sql', { connection, acquireTimeoutMs: TIMEOUT_MS, ...common }];
 }
 
-export async function newSetup(name: SetupName, hasSteps: boolean): Promise<Setup> {
-  const stateEnv = await newStore(name.split(' ').at(-1) as Backend);
+/** Turns on the features that `release` has. */
+export async function newSetup(name: SetupName, release: Release): Promise<Setup> {
   const isBroker = name.startsWith('rabbitmq');
   const isSql = !isBroker && name !== 'redis';
+  const hasSteps = release.isAtLeast('0.3.0');
+  const hasInbox = isSql && release.isAtLeast('0.5.0');
+  const stateEnv = {
+    ...(await newStore(name.split(' ').at(-1) as Backend)),
+    ...(hasInbox && { QUEUE_INBOX: 'true' }),
+  };
   const hasPriorities = !name.includes('quorum');
   const limits = isBroker ? LIMITS : { ...LIMITS, ...GROUP_LIMITS };
   const connections: Connections = {};
@@ -86,7 +93,12 @@ export async function newSetup(name: SetupName, hasSteps: boolean): Promise<Setu
       limits,
     });
     connections['state'] = connectionOf(stateEnv, {});
-  } else connections['default'] = connectionOf(stateEnv, { stateStore: true, limits });
+  } else
+    connections['default'] = connectionOf(stateEnv, {
+      stateStore: true,
+      limits,
+      ...(hasInbox && { inbox: true }),
+    });
   if (isSql)
     connections['broker'] = connectionOf(await newStore('redis'), {
       stateStore: 'default',
@@ -96,6 +108,7 @@ export async function newSetup(name: SetupName, hasSteps: boolean): Promise<Setu
     ...stateEnv,
     APP_CONNECTIONS: JSON.stringify(connections),
     ...(hasSteps && { APP_HAS_STEPS: 'true' }),
+    ...(release.isAtLeast('0.5.0') && { APP_HAS_ISOLATION: 'true' }),
   };
   return { isBroker, isSql, hasPriorities, hasSteps, limitedQueues: Object.keys(limits), stateEnv, env };
 }

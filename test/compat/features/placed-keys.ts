@@ -1,7 +1,6 @@
-// Keyed jobs in ordered groups, which the current version stores before they have their keys.
+// Keyed jobs in ordered groups, which are stored before they have their keys.
 import { expect } from 'vitest';
 import type { Spec } from '../app/features-client.js';
-import { current } from '../versions.js';
 import type { Deploy, FeatureClient } from './deploy.js';
 
 const specOf = (uniqueKey: string, label: string, options: Partial<Spec> = {}): Spec => ({
@@ -14,17 +13,14 @@ const specOf = (uniqueKey: string, label: string, options: Partial<Spec> = {}): 
 
 const REPLACE = { onDuplicate: 'replace' } as const;
 
-/** After a rollback, only a worker of the release runs until the stage `sharing`. */
-const isRollback = ({ versions, setup }: Deploy) => versions.writer === current && !setup.isBroker;
-
 async function messagesOf(client: FeatureClient, id: string): Promise<unknown[]> {
   const page = await client.call('admin', 'browse.list', { queue: 'ordered', state: 'ready', limit: 100 });
   return (page as { jobs: { id: string }[] }).jobs.filter((job) => job.id === id);
 }
 
-/** The release runs the job once and in its place. It leaves the intent, and so the old job, to the current version. */
+/** The reader applies the writer's intent. It cancels the old job, and does not send the new one again. */
 export async function placedInTransactions(deploy: Deploy): Promise<void> {
-  if (!isRollback(deploy) || !deploy.setup.isSql) return;
+  if (!deploy.setup.isSql) return;
   const { writer } = deploy;
   await deploy.reach('stopped');
   const old = await writer.call('push', specOf('tier', 'old', { delaySeconds: 3_600, track: true }));
@@ -33,8 +29,7 @@ export async function placedInTransactions(deploy: Deploy): Promise<void> {
   await writer.call('push', { label: 'after the tier', queue: 'ordered', group: 'tier' });
 
   await deploy.reach('opened');
-  // This applies the intents that the release can read.
-  await deploy.reader.call('find', 'ordered', 'tier');
+  expect(await deploy.reader.call('find', 'ordered', 'tier'), 'the replacement').toMatchObject({ id });
   expect(await messagesOf(writer, id), 'the messages of the replacement').toHaveLength(1);
 
   await deploy.reach('finishing');
@@ -45,9 +40,40 @@ export async function placedInTransactions(deploy: Deploy): Promise<void> {
   await deploy.expectRuns({ 'old tier': 0, 'new tier': 1 });
 }
 
-/** The release ends the old job while the replacement waits behind another job of its group. */
-export async function placedBehindRunningJobs(deploy: Deploy): Promise<void> {
-  if (!isRollback(deploy)) return;
+/** The writer dies while replacements wait for its running jobs. The reader replaces one of them again. */
+export async function placedBehindCrashedJobs(deploy: Deploy): Promise<void> {
+  if (deploy.setup.isBroker) return;
+  const { writer } = deploy;
+  const queue = 'crashing-ordered';
+  await deploy.reach('crashing');
+  const placed: string[] = [];
+  for (const key of ['fare', 'price']) {
+    await writer.call('push', specOf(key, 'old', { queue, behaviour: 'hang' }));
+    await deploy.ran(`old ${key}`);
+    placed.push(await writer.call('push', specOf(key, 'new', { queue, ...REPLACE })));
+    await writer.call('push', { label: `after the ${key}`, queue, group: key });
+  }
+
+  const found = await deploy.handOver((client) =>
+    Promise.all(['fare', 'price'].map((key) => client.call('find', queue, key))),
+  );
+  expect(found, 'the replacements').toMatchObject(placed.map((id) => ({ id })));
+  const { reader } = deploy;
+  expect(await reader.call('push', specOf('fare', 'repeated', { queue })), 'a duplicate').toBeNull();
+  await reader.call('push', specOf('price', 'newest', { queue, ...REPLACE }));
+
+  await deploy.reach('finishing');
+  await Promise.all([deploy.ran('after the fare'), deploy.ran('newest price')]);
+  deploy.expectOrder('new fare', 'after the fare');
+  deploy.expectOrder('after the price', 'newest price');
+  for (const key of ['fare', 'price'])
+    expect(deploy.runs(`old ${key}`, reader.version), 'retries of a replaced job').toEqual([]);
+  await deploy.expectRuns({ 'new fare': 1, 'new price': 0, 'newest price': 1 });
+}
+
+/** The reader's worker ends the old job while the replacement waits behind another job of its group. */
+export async function placedBehindRunningJobsAcrossVersions(deploy: Deploy): Promise<void> {
+  if (deploy.setup.isBroker) return;
   const { writer } = deploy;
   await deploy.reach('finishing');
   await writer.call('push', specOf('tariff', 'old', { behaviour: 'hold', track: true }));
@@ -69,9 +95,9 @@ export async function placedBehindRunningJobs(deploy: Deploy): Promise<void> {
   await deploy.expectRuns({ 'old tariff': 1, 'new tariff': 1 });
 }
 
-/** The release does not start the replacement while the old job runs in another group. */
-export async function placedInOtherGroups(deploy: Deploy): Promise<void> {
-  if (!isRollback(deploy)) return;
+/** The reader's worker does not start the replacement while the old job runs in another group. */
+export async function placedInOtherGroupsAcrossVersions(deploy: Deploy): Promise<void> {
+  if (deploy.setup.isBroker) return;
   const { writer } = deploy;
   await deploy.reach('finishing');
   await writer.call('push', specOf('seat', 'old', { group: 'other seat', behaviour: 'hold' }));
@@ -88,9 +114,9 @@ export async function placedInOtherGroups(deploy: Deploy): Promise<void> {
   });
 }
 
-/** The release runs a job once and in its place if that job was stored behind an expired one. */
+/** The reader runs a job once and in its place if that job was stored behind an expired one. */
 export async function placedBehindExpiredJobs(deploy: Deploy): Promise<void> {
-  if (!isRollback(deploy)) return;
+  if (deploy.setup.isBroker) return;
   const { writer } = deploy;
   await deploy.reach('stopped');
   await writer.call('push', specOf('quote', 'old', { expiresInSeconds: 1 }));
