@@ -21,7 +21,7 @@ import {
 } from '../features/batches/index.js';
 import { Debouncer } from '../features/debounce/index.js';
 import { type FoundJob, Keys } from '../features/keys/index.js';
-import { TrackedJob, Tracker } from '../features/tracking/index.js';
+import { onlyClass, TrackedJob, Tracker } from '../features/tracking/index.js';
 import { describeType } from '../internal/describe.js';
 import { strictOptions } from '../internal/options.js';
 import {
@@ -149,7 +149,7 @@ export class Queue {
 
   /**
    * Returns the handle of a tracked job, without contacting a server. The job's class gives the result its type, and selects
-   * the connection as it does for a push.
+   * the connection as it does for a push. The handle then treats a job of another class as unknown. Aliases and subclasses match.
    *
    * @throws QueueConfigurationException if the connection has no state store
    */
@@ -166,15 +166,15 @@ export class Queue {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);
     if (jobClass === undefined) return new TrackedJob(this.connection.feature(Tracker), id);
-    return new TrackedJob(
-      this.#route({ definition: definitionOfClass(call, jobClass), call }).feature(Tracker),
-      id,
-    );
+    const definition = definitionOfClass(call, jobClass);
+    const connection = this.#route({ definition, call });
+    return new TrackedJob(connection.feature(Tracker), id, onlyClass(connection, definition));
   }
 
   /**
    * Returns the job that has a unique key, or else the last tracked job that had it, or null. The job's class selects its
    * queue and connection, and gives the result its type. Pass `{ queue }` for a job that was pushed to another queue.
+   * With a class, it returns null if that job has another class. Aliases and subclasses match.
    */
   find<J extends JobInstance>(
     uniqueKey: string,
@@ -197,7 +197,11 @@ export class Queue {
     const definition = typeof second === 'function' ? definitionOfClass(call, second) : null;
     const options = parseArgument(call, FIND_OPTIONS, definition === null ? second : third);
     const connection = definition === null ? this.connection : this.#route({ definition, call });
-    return connection.feature(Keys).find(options.queue ?? definition?.queue ?? 'default', uniqueKey);
+    const found = await connection
+      .feature(Keys)
+      .find(options.queue ?? definition?.queue ?? 'default', uniqueKey);
+    if (found === null || definition === null) return found;
+    return onlyClass(connection, definition)(found.name) ? found : null;
   }
 
   /**

@@ -1,7 +1,8 @@
 import { QueueException } from './exceptions.js';
 
 /**
- * No status is stored under this id. The job was not tracked, or its retention has ended.
+ * No status is stored under this id. The job was not tracked, or its retention has ended. It is also thrown for a job of
+ * another class than `queue.job()` got.
  *
  * @publicApi
  */

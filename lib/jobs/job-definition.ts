@@ -122,6 +122,7 @@ export interface JobDefinition {
 
 const DEFINITION = 'kinetis-queue:job';
 const SUBCLASSES = 'kinetis-queue:job-subclasses';
+const NAMES = 'kinetis-queue:job-names';
 
 export function storeDefinition(
   settings: SharedJobSettings & Pick<JobDefinition, 'steps' | 'isolated'>,
@@ -149,7 +150,24 @@ export function storeDefinition(
     group: settings.group,
   });
   Reflect.defineMetadata(DEFINITION, definition, fields.target);
+  recordNames(definition);
   return definition;
+}
+
+/** Each class keeps the names of its subclasses too, because a producer need not register any of them. */
+function recordNames({ target, name, aliases }: JobDefinition): void {
+  for (let each: object | null = target; typeof each === 'function'; each = Reflect.getPrototypeOf(each)) {
+    if (isJobClass(each)) Reflect.defineMetadata(NAMES, new Set([...namesOf(each), name, ...aliases]), each);
+  }
+}
+
+function namesOf(target: object): ReadonlySet<string> {
+  return (Reflect.getOwnMetadata(NAMES, target) as Set<string> | undefined) ?? new Set();
+}
+
+/** Whether a stored name is the name or an alias of a job class, or of a subclass that this process has loaded. */
+export function isNameOf({ target }: JobDefinition, name: string): boolean {
+  return namesOf(target).has(name);
 }
 
 type DefineSubclass = (subclass: AnyJobClass) => JobDefinition;

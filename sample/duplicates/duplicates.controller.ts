@@ -15,7 +15,7 @@ export class DuplicatesController {
   @Get(':id')
   async show(@Param('id') id: string): Promise<object> {
     const status = await this.queue.job(id, FindDuplicates).status();
-    if (status?.name !== 'FindDuplicates') throw new NotFoundException('There is no such search.');
+    if (status === null) throw new NotFoundException('There is no such search.');
     return { state: status.state, result: status.result };
   }
 }

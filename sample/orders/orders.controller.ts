@@ -40,7 +40,7 @@ export class OrdersController {
 
   async #find(id: string): Promise<TrackedJob> {
     const job = this.queue.job(id, ProcessOrder);
-    if ((await job.status())?.name !== 'ProcessOrder') throw new NotFoundException('There is no such order.');
+    if ((await job.status()) === null) throw new NotFoundException('There is no such order.');
     return job;
   }
 }

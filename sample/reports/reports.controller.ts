@@ -62,10 +62,10 @@ export class ReportsController implements OnModuleDestroy {
     return { cancelled: await (await this.#find(id)).cancel() };
   }
 
-  /** An id can name any tracked job. A real application would also check that the report belongs to the caller. */
+  /** A real application would also check that the report belongs to the caller. */
   async #find(id: string): Promise<TrackedJob> {
     const job = this.queue.job(id, BuildReport);
-    if ((await job.status())?.name !== 'BuildReport') throw new NotFoundException('There is no such report.');
+    if ((await job.status()) === null) throw new NotFoundException('There is no such report.');
     return job;
   }
 }

@@ -22,13 +22,13 @@ async function importExample({ code }: { code: string }) {
 const examplesOf = (guide: string) =>
   codeBlocks(readFileSync(`docs/guides/${guide}.md`, 'utf8')).filter(({ language }) => language === 'ts');
 
-async function openShop(guide: string, controllers = []) {
+async function openShop(guide: string) {
   const example = await importExample(examplesOf(guide)[0]);
   const module = example[Object.keys(example).find((name) => name.endsWith('Module'))];
   const root = KinetisQueueModule.forRoot({
     connections: { default: memory() },
   });
-  const builder = Test.createTestingModule({ imports: [root, module], controllers });
+  const builder = Test.createTestingModule({ imports: [root, module] });
   const queues = recordQueues(builder, { track: true });
   const app = (await builder.compile()).createNestApplication({ forceCloseConnections: true });
   onTestFinished(() => app.close());
@@ -85,16 +85,6 @@ describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, 
     const id = await request(method, path, { cents: 1999 });
     await drain(app);
     expect(await queue.job(id).status()).toMatchObject({ state: 'succeeded' });
-  });
-
-  test('job-status reports progress, also as events', async () => {
-    const { ExportEventsController } = await importExample(examplesOf('job-status')[1]);
-    const { app, request } = await openShop('job-status', [ExportEventsController]);
-    const id = await request('POST', '/exports');
-    await drain(app);
-    const finished = { state: 'succeeded', progress: { done: 12, total: 12 } };
-    expect(JSON.parse(await request('GET', `/exports/${id}`))).toMatchObject(finished);
-    expect(await request('GET', `/exports/${id}/events`)).toContain(JSON.stringify(finished));
   });
 
   test('cancelling cancels its job once', async () => {

@@ -15,6 +15,8 @@ import { type Feature, hashUniqueKey, type JobEnd } from '../../queue/index.js';
 import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
+  type ClassFilter,
+  filtered,
   hasBegunSteps,
   isFinished,
   type JobRecord,
@@ -69,7 +71,13 @@ export class Steps implements Feature, StepHooks {
     repairCancellations(tracker, (id, noted) => this.#finishCancellation(id, noted));
   }
 
-  async signal(id: string, name: string, given: unknown, options: SignalOptions): Promise<boolean> {
+  async signal(
+    id: string,
+    name: string,
+    given: unknown,
+    options: SignalOptions,
+    filter?: ClassFilter,
+  ): Promise<boolean> {
     parseArgument('signal(): name', STEP_NAME, name);
     const { key } = parseArgument('signal()', SIGNAL_OPTIONS, options);
     const data = smallValue(given, MAX_SIGNAL_BYTES);
@@ -80,12 +88,12 @@ export class Steps implements Feature, StepHooks {
       );
     }
     const [{ value: status }, view] = await Promise.all([
-      this.tracker.records.find(id),
+      this.tracker.records.find(id).then((found) => filtered(found, filter)),
       this.parking.records.find(id),
     ]);
     if (status === null)
       throw new UnknownJobException(
-        'signal(): no job has this id. Check the connection, and that the push has committed.',
+        'signal(): no job has this id. Check the connection, the class that you passed to job(), and that the push has committed.',
       );
     const { stepsSeconds, delaySeconds = 0 } = status;
     if (stepsSeconds === undefined)
@@ -131,11 +139,17 @@ export class Steps implements Feature, StepHooks {
   }
 
   /** The status is read last, because it gets the timeline before the journal is deleted. */
-  async timeline(id: string): Promise<StepTimeline | null> {
+  async timeline(id: string, filter?: ClassFilter): Promise<StepTimeline | null> {
     const { records } = this.tracker;
     const { value: known } = await records.find(id);
+    if (known && filter?.(known.name) === false) return null;
     const { value: run } = await this.#runsOf(known ? await this.#elsewhere(id, known) : undefined).find(id);
     if (known?.stepsSeconds === undefined && !hasStopped(run)) return null;
+    if (!known && filter) {
+      // The steps of a failed job outlive its status.
+      const name = await this.stopped.nameOf(id);
+      if (name === undefined || !filter(name)) return null;
+    }
     const journal = await this.parking.readJournal(id);
     return timelineOf(await records.read(id), journal, run);
   }

@@ -118,6 +118,16 @@ export class StoppedJobs {
     );
   }
 
+  /** Returns the name of a job that has no status, or undefined if no copy of the job is left. */
+  async nameOf(id: string): Promise<string | undefined> {
+    const { value: stopped } = await this.records.read(id);
+    if (stopped?.job) return stopped.job.body.class;
+    const { backend } = this.#parts.tracker.connection;
+    if (stopped === null || !keepsFailedJobs(backend)) return undefined;
+    const failed = await inKnownQueue(backend).findFailed(id, stopped.queue);
+    return failed ? jobIn(failed)?.body.class : undefined;
+  }
+
   /** Whether the parent or the batch of a job can still retry it. */
   async isNeeded(parent: string | undefined, batch: string | undefined): Promise<boolean> {
     const { parking, tracker } = this.#parts;

@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { canBrowse, preventCompletion, type QueuedJob, type Reservation } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
 import { ABSENT, type Completion, timerPrefix, WithEffects } from '../../state/index.js';
+import { type ClassFilter, filtered } from './class-filter.js';
 import {
   claimLeftMs,
   isFinished,
@@ -31,9 +32,14 @@ const MAX_COMMITTED = 2_000;
 const NOTED = { prefix: timerPrefix('cancel'), schema: v.object({}) };
 
 /** See `TrackedJob.cancel()`. */
-export async function cancelTracked(tracker: Tracker, id: string, how?: Cancellation): Promise<boolean> {
+export async function cancelTracked(
+  tracker: Tracker,
+  id: string,
+  how?: Cancellation,
+  filter?: ClassFilter,
+): Promise<boolean> {
   const { records, connection } = tracker;
-  const before = await records.find(id);
+  const before = filtered(await records.find(id), filter);
   const { value: seen } = before;
   if (seen === null || isFinished(seen.state) || (await how?.isCurrent(before)) === false) return false;
   if (seen.startedAt !== undefined && !(await preventCompletion(connection.backend, id))) return false;
@@ -44,7 +50,7 @@ export async function cancelTracked(tracker: Tracker, id: string, how?: Cancella
     (next, found) => next && new WithEffects(next, { completion: () => removalOf(tracker, id, next, found) }),
     before,
   );
-  if (record === undefined) return cancelTracked(tracker, id, how);
+  if (record === undefined) return cancelTracked(tracker, id, how, filter);
   // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
   const search = record.uniqueKey || record.debounceKey ? 'newest' : 'all';
   const hasLeftQueue = stageOfStatus(view.value) === 'cancelled';

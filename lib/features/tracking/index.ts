@@ -1,5 +1,6 @@
 export * from './blocked-slots.js';
 export * from './cancellation.js';
+export * from './class-filter.js';
 export * from './clearing.js';
 export { type Claim, isStaleDelivery, KNOWN_STATUS } from './claim.js';
 export * from './confirm-claims.js';

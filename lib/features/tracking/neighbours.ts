@@ -1,5 +1,6 @@
 // What tracking needs from the features that build on it. `lib/module/features.ts` supplies them.
 import type { ClearScope, JobBody, QueuedJob, SignalOptions, StepTimeline } from '../../contract/index.js';
+import type { ClassFilter } from './class-filter.js';
 import type { JobRecord, StatusView } from './job-record.js';
 
 export interface Neighbours {
@@ -37,8 +38,14 @@ export interface PurgeHooks {
 
 export interface StepHooks extends CancelListener {
   readonly clearing: PurgeHooks;
-  signal(id: string, name: string, data: unknown, options: SignalOptions): Promise<boolean>;
-  timeline(id: string): Promise<StepTimeline | null>;
+  signal(
+    id: string,
+    name: string,
+    data: unknown,
+    options: SignalOptions,
+    filter?: ClassFilter,
+  ): Promise<boolean>;
+  timeline(id: string, filter?: ClassFilter): Promise<StepTimeline | null>;
   /** Makes a worker notice the cancellation, even if the caller crashes right after it. */
   beforeCancel(id: string, record: JobRecord): Promise<void>;
   /** Starts the undos of a cancelled job that is not running. It never rejects. */

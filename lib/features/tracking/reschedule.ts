@@ -13,6 +13,7 @@ import {
   secondsUntil,
   withDueTime,
 } from '../../queue/index.js';
+import { type ClassFilter, filtered } from './class-filter.js';
 import { hasBegunSteps, stateIn } from './job-record.js';
 import type { Tracker } from './tracker.js';
 
@@ -41,10 +42,11 @@ export async function rescheduleTracked(
   tracker: Tracker,
   id: string,
   delaySeconds: number,
+  filter?: ClassFilter,
 ): Promise<boolean> {
   const { connection, records } = tracker;
   for (let tries = 0; ; tries += 1) {
-    const view = await records.find(id);
+    const view = filtered(await records.find(id), filter);
     const { value: record } = view;
     if (record === null || stateIn(view) !== 'waiting') return false;
     if (hasBegunSteps(record)) {

@@ -9,14 +9,23 @@ import {
 import { exactResultOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import { cancelTracked } from './cancellation.js';
+import { type ClassFilter, filtered } from './class-filter.js';
 import { type JobDetails, readDetails } from './job-details.js';
-import { isFinished, type JobRecord, type JobStatus, stateIn, statusOf } from './job-record.js';
+import {
+  isFinished,
+  type JobRecord,
+  type JobStatus,
+  stateIn,
+  statusOf,
+  type StatusView,
+} from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
 import type { Tracker } from './tracker.js';
 
 /**
- * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
+ * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection. If `queue.job()` got a
+ * class, every method treats a job of another class as unknown.
  *
  * @publicApi
  */
@@ -24,23 +33,25 @@ export class TrackedJob<Result = unknown> {
   readonly id: string;
   readonly #tracker: Tracker;
   readonly #records: JobRecords;
+  readonly #filter: ClassFilter | undefined;
 
   /** @internal */
-  constructor(tracker: Tracker, id: string) {
+  constructor(tracker: Tracker, id: string, filter?: ClassFilter) {
     this.id = id;
+    this.#filter = filter;
     this.#tracker = tracker;
     this.#records = tracker.records;
     tracker.connection.state('job()');
   }
 
-  /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
-  status(): Promise<JobStatus<Result> | null> {
-    return this.#tracker.status(this.id);
+  /** Returns null if the job is unknown: it was not tracked, its retention has ended, or it has another class. */
+  async status(): Promise<JobStatus<Result> | null> {
+    return this.#statusIn(await this.#records.find(this.id));
   }
 
   /** Like `status()`, with the job's log, its attempts and any arguments that were kept. */
   async details(): Promise<JobDetails<Result> | null> {
-    return readDetails(this.#records, this.id, await this.#records.find(this.id));
+    return readDetails(this.#records, this.id, filtered(await this.#records.find(this.id), this.#filter));
   }
 
   /**
@@ -53,9 +64,9 @@ export class TrackedJob<Result = unknown> {
    */
   async result(options: ResultOptions = {}): Promise<Result> {
     const view = await this.#records.poll.result(this.id, 'result()', options, (each) =>
-      isFinished(stateIn(each) ?? 'failed'),
+      isFinished(stateIn(filtered(each, this.#filter)) ?? 'failed'),
     );
-    const { name, state, error } = known(statusOf(this.id, view));
+    const { name, state, error } = known(this.#statusIn(view));
     const job = `Job ${name} (${this.id})`;
     if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
     if (state === 'failed')
@@ -72,7 +83,7 @@ export class TrackedJob<Result = unknown> {
    * @throws UnknownJobException
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
-    const statuses = this.#records.poll.changes(this.id, options, (view) => statusOf<Result>(this.id, view));
+    const statuses = this.#records.poll.changes(this.id, options, (view) => this.#statusIn(view));
     for await (const found of statuses) {
       const status = structuredClone(known(found));
       yield status;
@@ -82,7 +93,7 @@ export class TrackedJob<Result = unknown> {
 
   /** Returns the durable steps of the job and what it waits for, or null if the job is unknown or has no steps. */
   steps(): Promise<StepTimeline | null> {
-    return this.#tracker.steps.timeline(this.id);
+    return this.#tracker.steps.timeline(this.id, this.#filter);
   }
 
   /**
@@ -92,7 +103,7 @@ export class TrackedJob<Result = unknown> {
    * @throws UnknownJobException, or InvalidQueueArgumentException if the job has no steps or has 100 unread signals
    */
   signal(name: string, data?: unknown, options: SignalOptions = {}): Promise<boolean> {
-    return this.#tracker.steps.signal(this.id, name, data, options);
+    return this.#tracker.steps.signal(this.id, name, data, options, this.#filter);
   }
 
   /**
@@ -101,7 +112,7 @@ export class TrackedJob<Result = unknown> {
    * `delivery.complete()`.
    */
   cancel(): Promise<boolean> {
-    return cancelTracked(this.#tracker, this.id);
+    return cancelTracked(this.#tracker, this.id, undefined, this.#filter);
   }
 
   /**
@@ -111,14 +122,18 @@ export class TrackedJob<Result = unknown> {
    * @throws QueueNotAdministrableException if the job waits where it cannot be moved. The message says what to do instead.
    */
   async reschedule(options: RescheduleOptions): Promise<boolean> {
-    return rescheduleTracked(this.#tracker, this.id, delayOf(options));
+    return rescheduleTracked(this.#tracker, this.id, delayOf(options), this.#filter);
+  }
+
+  #statusIn(view: StatusView): JobStatus<Result> | null {
+    return statusOf(this.id, filtered(view, this.#filter));
   }
 }
 
 function known<Status>(status: Status | null): Status {
   if (status !== null) return status;
   throw new UnknownJobException(
-    'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
-      'retention has not ended.',
+    'No tracked job has this id. Check that the job was pushed with `track` on this connection, that its ' +
+      'retention has not ended, and that it has the class that you passed to job(), if any.',
   );
 }

@@ -1,0 +1,34 @@
+import { Controller, Get, Logger, Module, NotFoundException, Param, Post } from '@nestjs/common';
+import { Handle, Job, JobDelivery, provideJobs, Queue } from '@kinetis/nestjs-queue';
+
+@Job({ queue: 'exports', track: true })
+export class ExportYearlyOrders {
+  @Handle()
+  async handle(delivery: JobDelivery): Promise<{ url: string }> {
+    for (let month = 1; month <= 12; month += 1) {
+      Logger.log(`Exporting the orders of month ${month}`);
+      await delivery.progress({ done: month, total: 12 });
+    }
+    return { url: `/downloads/${delivery.id}.csv` };
+  }
+}
+
+@Controller('exports')
+export class ExportsController {
+  constructor(private readonly queue: Queue) {}
+
+  @Post()
+  start(): Promise<string> {
+    return this.queue.push(new ExportYearlyOrders());
+  }
+
+  @Get(':id')
+  async status(@Param('id') id: string) {
+    const status = await this.queue.job(id, ExportYearlyOrders).status();
+    if (status === null) throw new NotFoundException();
+    return { state: status.state, progress: status.progress, result: status.result };
+  }
+}
+
+@Module({ controllers: [ExportsController], providers: [...provideJobs(ExportYearlyOrders)] })
+export class ExportsModule {}
