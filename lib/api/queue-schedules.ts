@@ -133,7 +133,7 @@ export class QueueSchedules {
     const call = 'upsert()';
     parseArgument(`${call}: name`, SCHEDULE_NAME, name);
     const { plan, template } = await planOf(this.#connection, call, name, options);
-    const view = await this.#scheduler.update(name, (state, { now }) => {
+    const view = await this.#scheduler.updatePlan(name, (state, now) => {
       if (this.#scheduler.declared.has(name) || state?.template === null) {
         throw new InvalidQueueArgumentException(
           `${call}: the schedule "${name}" is declared in code. Use another name, or delete the declaration and call remove().`,

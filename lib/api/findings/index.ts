@@ -26,6 +26,7 @@ import { checkInbox } from './inbox.js';
 import { checkInterruptions } from './interruptions.js';
 import { checkInterventions, isRepeat, withoutRepeats } from './interventions.js';
 import { blocksReads, type CheckedServer, checkServers, isFault, unchecked } from './server.js';
+import { checkSharedNames } from './shared-names.js';
 import { checkStoppedWork } from './stopped-work.js';
 import { checkStoredName } from './stored-names.js';
 import { blocksChecks, noteOfLeftOut, unreliableCauses, withLockHint } from './unreliable.js';
@@ -59,6 +60,7 @@ const STATE_CHECKS: Record<string, Check> = {
   'interrupted jobs': checkInterruptions,
   'stopped work': checkStoppedWork,
   schedules: checkSchedules,
+  'shared names': checkSharedNames,
   batches: checkBatches,
   'jobs between steps': checkSteps,
   'unfinished undos': checkUndos,

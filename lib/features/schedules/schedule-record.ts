@@ -52,6 +52,8 @@ export interface Plan extends Rules {
   readonly seenAt: number;
   /** Whether `upsert()` left the queue to the job's class. It is absent on declared schedules, and if it is not known. */
   readonly followsJob?: boolean;
+  /** The queue that `upsert()` stored, while the schedule follows its job to another. A rollback returns it there. */
+  readonly homeQueue?: string | undefined;
   /** The cursor at the retirement. A worker of any version revives the schedule, by replacing its plan or moving the cursor. */
   readonly retiredAtCursor?: number | undefined;
 }
@@ -92,6 +94,8 @@ export interface ScheduleState {
   readonly dropped?: Dropped | undefined;
   /** When a process last revived the schedule without firing it. */
   readonly revivedAt?: number;
+  /** The run-time schedule of another job that had this name, and when it was replaced. It is only reported. */
+  readonly replaced?: { readonly job: string; readonly queue: string; readonly at: number };
   /** Why the latest firing pushed no job. */
   readonly error: string | null;
 }
@@ -234,6 +238,23 @@ export function withPlan(
   const plans = same === undefined ? [...kept, plan] : kept.map((each) => (each === same ? plan : each));
   const isBounded = plans.some((each) => (each.startAt ?? each.endAt ?? each.maxRuns) !== undefined);
   return { ...state, v: isBounded ? 2 : 1, plans, template };
+}
+
+/** Notes it if `next` takes the place of a run-time schedule of another job. */
+export function withReplaced(stored: ScheduleState | null, next: ScheduleState, now: number): ScheduleState {
+  if (!stored?.template) return next;
+  const { job, queue } = newestPlan(stored);
+  return job === newestPlan(next).job ? next : { ...next, replaced: { job, queue, at: now } };
+}
+
+/** Moves a run-time schedule, or returns the same state. */
+export function withQueue(state: ScheduleState, queue: string): ScheduleState {
+  const { template } = state;
+  if (template === null || template.queue === queue) return state;
+  const plan = newestPlan(state);
+  const home = plan.homeQueue ?? template.queue;
+  const homeQueue = home === queue ? undefined : home;
+  return { ...state, template: { ...template, queue }, plans: [{ ...plan, queue, homeQueue }] };
 }
 
 const EMPTY: ScheduleState = {

@@ -5,7 +5,6 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import type { JobRegistry } from '../../jobs/index.js';
 import type { ClearScope, Feature, QueueConnection } from '../../queue/index.js';
 import {
   CLOCK_TOLERANCE_MS,
@@ -20,6 +19,7 @@ import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { cancelUnlessRunning, looksPurged, Tracker } from '../tracking/index.js';
 import { checkAhead } from './ahead.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
+import { Deployments } from './deployments.js';
 import {
   afterPush,
   allPushed,
@@ -29,6 +29,8 @@ import {
   type Transition,
   withJob,
 } from './firing.js';
+import { inQueueOfJob } from './following.js';
+import { replacementClashes } from './name-clashes.js';
 import { retireSchedules, type ScheduleSearch } from './retirement.js';
 import {
   GROUP,
@@ -41,6 +43,7 @@ import {
   SEEN_EVERY_MS,
   stateIn,
   upcomingOf,
+  withReplaced,
   withRetired,
   withTimesUpTo,
 } from './schedule-record.js';
@@ -69,13 +72,12 @@ interface Idle {
 export class Scheduler implements WorkerFeature {
   readonly records: Records<ScheduleState>;
   readonly runs: ScheduleRuns;
+  readonly deployments: Deployments;
   lastSearch: ScheduleSearch | undefined;
   readonly #connection: QueueConnection;
   readonly #declared = new Map<string, DeclaredSchedule>();
   /** For each declared schedule, what the last poll found. An unchanged record then needs no work until `until`. */
   readonly #idle = new Map<string, Idle>();
-  /** The jobs of this process, once it has a worker. */
-  #registry: JobRegistry | null = null;
 
   constructor(connection: QueueConnection) {
     this.#connection = connection;
@@ -84,6 +86,7 @@ export class Scheduler implements WorkerFeature {
       scheduleRecordType(connection.timers.kind),
     );
     this.runs = new ScheduleRuns(connection, this.records);
+    this.deployments = new Deployments(connection, this);
     connection.timers.on('', async (name, view, report) => {
       const pushed = await this.#push(name, this.records.viewOf(view), report);
       return (await this.#fire(name, pushed, report)).nextDueAt;
@@ -93,11 +96,17 @@ export class Scheduler implements WorkerFeature {
 
   /** A write also ends a lease that was taken by the wrong clock. At a worker's start, schedules follow their jobs. */
   async #repairAll(isClockBack: boolean): Promise<void> {
-    const repaired = (name: string, state: ScheduleState | null) => {
-      const next = state && this.#inQueueOfJob(name, state);
+    const repaired = async (name: string, state: ScheduleState | null, now: number) => {
+      const next = state && (await inQueueOfJob(this.#connection, this.deployments, name, state, now));
       return next && (isClockBack || next !== state) ? next : undefined;
     };
-    await this.search((name, view) => this.update(name, (state) => repaired(name, state), view));
+    await this.search((name, view) =>
+      this.update(name, (state, { now }) => repaired(name, state, now), view),
+    );
+  }
+
+  followJobs(): Promise<void> {
+    return this.#repairAll(false);
   }
 
   /** Reads all schedules. */
@@ -117,9 +126,11 @@ export class Scheduler implements WorkerFeature {
   }
 
   inWorker(worker: WorkerContext): Feature {
-    this.#registry = worker.registry;
     return {
-      ...(this.#connection.hasStateStore && { periodicTask: retireSchedules(this, worker) }),
+      ...(this.#connection.hasStateStore && {
+        periodicTask: retireSchedules(this, worker),
+        whileFetching: (signal: AbortSignal) => this.deployments.include(worker, signal),
+      }),
       afterSettle: ({ job }, verdict) => ('delaySeconds' in verdict ? undefined : this.runs.record(job)),
     };
   }
@@ -177,6 +188,28 @@ export class Scheduler implements WorkerFeature {
       return (await change(value, { ...view, value })) ?? (value === stored ? undefined : value);
     };
     return this.records.update(name, repairing, known);
+  }
+
+  /** Like `update()`, for a change that stores a plan. It warns if that replaces the schedule of another application. */
+  async updatePlan(
+    name: string,
+    change: (state: ScheduleState | null, now: number) => ScheduleState | undefined,
+    known?: StateView,
+  ): Promise<ScheduleView> {
+    const view = await this.update(
+      name,
+      (state, { now }) => {
+        const next = change(state, now);
+        return next && withReplaced(state, next, now);
+      },
+      known,
+    );
+    const { value: state, now } = view;
+    if (state === null || state.replaced?.at !== newestPlan(state).seenAt) return view;
+    // The plan is stored, so an error here must not fail the call.
+    const deployments = await this.deployments.list().catch(() => []);
+    this.deployments.warn(replacementClashes(name, state, deployments, now));
+    return view;
   }
 
   /** Stores a change that may add pending jobs, and pushes those. It first waits up to a lease for another process's push. */
@@ -241,13 +274,13 @@ export class Scheduler implements WorkerFeature {
 
   /** Records that the schedule is declared. A corrupt record is replaced, because the code has all that it needs. */
   #see(schedule: DeclaredSchedule, known: StateView): Promise<ScheduleView> {
-    const change: RecordChange<ScheduleState> = (state, { now }) => {
+    const change = (state: ScheduleState | null, now: number) => {
       const plan = state?.template === null ? this.fireable(schedule.name, state)?.plan : undefined;
       return plan !== undefined && plan.retiredAtCursor === undefined && now < plan.seenAt + SEEN_EVERY_MS
         ? undefined
         : schedule.seenIn(state, now);
     };
-    return this.update(schedule.name, change, known);
+    return this.updatePlan(schedule.name, change, known);
   }
 
   /** Decides on the due jobs and pushes them. Returns when the schedule is due again. */
@@ -258,7 +291,7 @@ export class Scheduler implements WorkerFeature {
   ): Promise<{ nextDueAt: number; hasDecided: boolean }> {
     const decided = await this.#commit(name, known, report, async (stored, now) => {
       const checked = await checkAhead(this.#connection.feature(Tracker), stored, now);
-      const state = this.#inQueueOfJob(name, checked);
+      const state = await inQueueOfJob(this.#connection, this.deployments, name, checked, now);
       const schedule = this.fireable(name, state);
       // Pending jobs belong to the worker that decided on them, until its lease ends.
       if (schedule === null || state.pending.length > 0) return undefined;
@@ -278,21 +311,6 @@ export class Scheduler implements WorkerFeature {
     if (state === null || schedule === null || state.pending.length > 0) return Infinity;
     if (state.requested !== null) return now;
     return state.paused ? Infinity : (await upcomingOf(name, state, schedule.plan)).first;
-  }
-
-  /** A stored job follows its class when a deploy moves that to another queue, because the old one may have no worker. */
-  #inQueueOfJob(name: string, state: ScheduleState): ScheduleState {
-    const { template } = state;
-    const plan = newestPlan(state);
-    const { queue } = (template && this.#registry?.find(template.body.class)) ?? plan;
-    if (template === null || queue === template.queue || plan.followsJob === false) return state;
-    if (plan.followsJob) return { ...state, template: { ...template, queue }, plans: [{ ...plan, queue }] };
-    this.#connection.warnOnce(
-      `The schedule "${name}" pushes ${plan.job} to the queue "${template.queue}", but that job declares "${queue}". ` +
-        'Check that a worker watches the first queue, and call upsert() again to move the schedule or to confirm its queue.',
-      `moved:${plan.job}:${template.queue}`,
-    );
-    return state;
   }
 
   async #push(name: string, view: ScheduleView, report: Report): Promise<ScheduleView> {
