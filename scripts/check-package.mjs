@@ -28,6 +28,7 @@ import {
 import { BUNDLES, checkBundle } from './package/bundles.mjs';
 import { COMPILERS, compileWith, installCompilers } from './package/compilers.mjs';
 import { checkTutorial } from './package/getting-started/check.mjs';
+import { checkMonorepoGuide } from './package/monorepo.mjs';
 import { checkDryRun, checkFiles, pack } from './package/pack.mjs';
 import { binOf, mustRun, root } from './run.mjs';
 
@@ -86,6 +87,11 @@ export function checkGitInstall() {
 /** Follows the tutorial in projects made by `nest new`, and runs the manual's deployment files and commands there. */
 export function checkGettingStarted() {
   return runChecks(async (check, folder) => checkTutorial(check, await packBuilt(folder), folder));
+}
+
+/** Follows the guide to a separate API and worker in a Nest monorepo, and runs the image that it describes. */
+export function checkMonorepo() {
+  return runChecks(async (check, folder) => checkMonorepoGuide(check, await packBuilt(folder), folder));
 }
 
 async function checkContents(check, packed) {

@@ -9,6 +9,8 @@ RUN npm run build && npm prune --omit=dev
 
 FROM node:24-slim
 ENV NODE_ENV=production
+# With source maps, the stack of a failed job names your .ts files.
+ENV NODE_OPTIONS=--enable-source-maps
 WORKDIR /app
 # The CLI finds its configuration in package.json.
 COPY --from=build /app/package.json ./

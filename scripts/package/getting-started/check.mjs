@@ -32,8 +32,8 @@ async function checkDeployment(check, nest, folder) {
   const building = buildShopImage(join(folder, 'shop'), join(folder, 'image'));
   if (!(await check(`the replayed Dockerfile builds on Nest ${nest}`, () => building))) return;
   const image = await building;
-  for (const name of Object.keys(PLATFORMS))
-    await check(`the replayed ${name} deployment runs a job on Nest ${nest}`, () => deploy(name, image));
+  for (const [name, replay] of Object.entries(PLATFORMS))
+    await check(`the replayed ${name} deployment runs a job on Nest ${nest}`, () => deploy(replay, image));
 }
 
 async function checkCommands(check, project) {

@@ -28,9 +28,9 @@ function fileOn(page, path) {
 }
 
 /** Builds the image in `folder`, and checks that it has no secrets and no development tools. */
-export async function buildShopImage(project, folder) {
+export async function buildShopImage(project, folder, dockerfile = join(root, 'docs/deploying/Dockerfile')) {
   await writePageFile(project, fileOn(await readDoc(PAGE), '.dockerignore'));
-  const image = await buildImage(await readDoc('deploying/Dockerfile'), project, folder);
+  const image = await buildImage(await readFile(dockerfile, 'utf8'), project, folder);
   for (const stage of await readdir(folder))
     assert(!existsSync(join(folder, stage, image.workdir, '.env')), `${stage} contains .env`);
   assert(!existsSync(join(image.cwd, 'node_modules/@nestjs/cli')), 'The image has development dependencies');
@@ -102,7 +102,7 @@ class Platform {
   }
 }
 
-const started = (running) => running.until('it to start', (output) => STARTED.test(output));
+export const started = (running) => running.until('it to start', (output) => STARTED.test(output));
 const mailSent = (worker) => worker.until('a mail', (output) => output.includes('Mail to ada@example.com'));
 
 /** Sends SIGTERM, and expects exit code 0 before the platform would send SIGKILL. */
@@ -230,15 +230,15 @@ async function replaySystemd(platform) {
 
 export const PLATFORMS = { Docker: replayDocker, Kubernetes: replayKubernetes, systemd: replaySystemd };
 
-/** Deploys the image on one of `PLATFORMS`, runs a job, and stops the processes. */
-export async function deploy(name, image) {
+/** Calls `replay`, such as one of `PLATFORMS`, with a platform for the image, and stops its processes afterwards. */
+export async function deploy(replay, image) {
   const page = await readDoc(PAGE);
   const ports = new Map();
   for (const port of image.ports) ports.set(port, String(await freePort()));
   await withServers(['postgres'], async ([{ env }]) => {
     const platform = new Platform({ image, page, databaseUrl: env.DB_URL, ports });
     try {
-      await PLATFORMS[name](platform);
+      await replay(platform);
     } finally {
       await platform.close();
     }

@@ -26,6 +26,27 @@ export async function addMembers(project, { name, text }) {
   }
 }
 
+/** Applies a diff as a page shows it: without line numbers, and with `// …` between its hunks. */
+export function patched(text, diff) {
+  let result = text;
+  for (const hunk of diff.trimEnd().split(/\n *\/\/ …\n/)) {
+    const without = (sign) =>
+      hunk
+        .split('\n')
+        .filter((line) => !line.startsWith(sign))
+        .map((line) => line.slice(1))
+        .join('\n');
+    if (!result.includes(without('+'))) throw new Error(`The file lacks these lines:\n${without('+')}`);
+    result = result.replace(without('+'), () => without('-'));
+  }
+  return result;
+}
+
+export async function changeFile(project, { name, text }) {
+  const path = join(project, name);
+  await writeFile(path, patched(await readFile(path, 'utf8'), text));
+}
+
 /** Replaces values in the text of an env file. It adds no variable, so a page that lacks one fails. */
 export const withValues = (text, values) =>
   text.replace(/^(\w+)=(.*)$/gm, (_, key, value) => `${key}=${values[key] ?? value}`);

@@ -4,7 +4,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root } from '../../run.mjs';
-import { TUTORIAL } from './read-page.mjs';
+import { MONOREPO_GUIDE, TUTORIAL } from './read-page.mjs';
 
 const BLOCK = /^(?: *<!-- (.*) -->\n+)? *```(?:sh|bash|shell)\n([^]*?)^ *```$/gm;
 const COMMAND = /\bnpx kinetis-queue\b|\bnode (\S+ )*dist\/worker\b/;
@@ -27,12 +27,13 @@ export function commandBlocksIn(page) {
   });
 }
 
-/** Returns `{ path, blocks }` for each page with commands. The tutorial's own commands run when it is followed. */
+/** Returns `{ path, blocks }` for each page with commands. A guide that builds its own project runs its commands there. */
 export async function pagesWithCommands() {
   const docs = (await readdir(join(root, 'docs'), { recursive: true })).map((file) => `docs/${file}`);
   const pages = [];
   for (const path of ['README.md', ...docs.sort()]) {
-    if (!path.endsWith('.md') || path.startsWith('docs/adr/') || path === TUTORIAL) continue;
+    if (!path.endsWith('.md') || path.startsWith('docs/adr/') || [TUTORIAL, MONOREPO_GUIDE].includes(path))
+      continue;
     const blocks = commandBlocksIn(await readFile(join(root, path), 'utf8'));
     if (blocks.length > 0) pages.push({ path, blocks });
   }

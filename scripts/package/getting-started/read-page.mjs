@@ -1,4 +1,4 @@
-// Reads the steps of the getting started guide. A comment before a code block gives its meaning:
+// Reads the steps of a guide that builds a project. A comment before a code block gives its meaning:
 //   <!-- run -->                   commands that exit
 //   <!-- start: worker -->         a command that keeps running, in a terminal with this name
 //   <!-- stop: worker -->          Ctrl-C there; no block
@@ -6,13 +6,15 @@
 //   <!-- file: test/docs/getting-started/shop/a.ts -->   an example, which becomes src/a.ts of the new project
 //   <!-- write: .env -->           any other whole file of the new project
 //   <!-- adds to: a.json b.json#key -->   members of existing JSON files
+//   <!-- changes: src/a.ts -->     a diff of an existing file
 // With ", on nest 11" the step runs only under that condition.
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root } from '../../run.mjs';
 
-const examples = 'test/docs/getting-started/shop/';
-const comment = /^<!-- (run|start|stop|prints|file|write|adds to)(?:: ([^,]+))?(?:, on (.+))? -->$/;
+/** Where a page's example files are, in this repository and in the new project. */
+const SHOP = { from: 'test/docs/getting-started/shop/', to: 'src/' };
+const comment = /^<!-- (run|start|stop|prints|file|write|adds to|changes)(?:: ([^,]+))?(?:, on (.+))? -->$/;
 /** Markers of the checks in test/docs. */
 const otherComment = /^<!-- (\/?generated|external names|not compiled|prettier-ignore)/;
 const fence = /^```\w*$/;
@@ -26,7 +28,7 @@ function blockAfter(lines, index) {
 }
 
 /** The steps of the page: `{ verb, name, conditions, text, section }`. A file's name is its path in the project. */
-export function readPage(page) {
+export function readPage(page, examples = SHOP) {
   const lines = page.split('\n');
   const steps = [];
   let section = '';
@@ -38,10 +40,10 @@ export function readPage(page) {
         throw new Error(`Expected a step, but got ${line}`);
       continue;
     }
-    if (verb === 'file' && !name.startsWith(examples)) continue;
+    if (verb === 'file' && !name.startsWith(examples.from)) continue;
     steps.push({
       verb,
-      name: verb === 'file' ? name.replace(examples, 'src/') : name,
+      name: verb === 'file' ? name.replace(examples.from, examples.to) : name,
       conditions: on?.split(' and ') ?? [],
       text: verb === 'stop' ? '' : blockAfter(lines, index),
       section,
@@ -51,6 +53,7 @@ export function readPage(page) {
 }
 
 export const TUTORIAL = 'docs/guides/getting-started.md';
+export const MONOREPO_GUIDE = 'docs/guides/separate-api-and-worker.md';
 
 export async function readWalkthrough() {
   return readPage(await readFile(join(root, TUTORIAL), 'utf8'));

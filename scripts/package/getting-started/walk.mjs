@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { freePort } from '../../../test/support/network/free-port.mjs';
 import { untilListening } from './listening.mjs';
 import { missingLine } from './printed.mjs';
-import { addMembers, readerEnvironment, withValues, writePageFile } from './project.mjs';
+import { addMembers, changeFile, readerEnvironment, withValues, writePageFile } from './project.mjs';
 import { Terminal } from './terminal.mjs';
 
 /** Runs the steps of the guide, and compares their output with what the guide shows. */
@@ -55,6 +55,8 @@ export class Walk {
       case 'file':
       case 'write':
         return this.#write(step);
+      case 'changes':
+        return changeFile(this.#folder, step);
       default:
         return addMembers(this.#folder, step);
     }

@@ -61,6 +61,13 @@ test("an override replaces a value of the page's .env, and adds no variable", as
   expect(await readFile(join(folder, '.env'), 'utf8')).toBe('A=y\nB=x\n');
 });
 
+test('a diff changes a file, and fails the walk if the file lacks its lines', async () => {
+  const file = step('write: a.txt', 'one\ntwo\nthree');
+  const { folder } = await follow(`${file}\n${step('changes: a.txt', ' one\n+more\n // …\n-three\n+end')}`);
+  expect(await readFile(join(folder, 'a.txt'), 'utf8')).toBe('one\nmore\ntwo\nend\n');
+  await expect(follow(`${file}\n${step('changes: a.txt', '-four\n+five')}`)).rejects.toThrow('four');
+});
+
 test('a misspelled step, or one without a block, is rejected', () => {
   expect(() => readPage(step('runs', 'true'))).toThrow('<!-- runs -->');
   expect(() => readPage('<!-- run -->\n\nNo block.\n')).toThrow('<!-- run -->');

@@ -6,6 +6,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { onTestFinished, vi } from 'vitest';
 import manifest from '../../../package.json' with { type: 'json' };
+import { patched } from '../../../scripts/package/getting-started/project.mjs';
 import { mustRun } from '../../../scripts/run.mjs';
 import { createDatabase, type Database } from '../../backends/orms/databases.js';
 import { codeBlocks, matches } from '../../docs/pages.js';
@@ -86,20 +87,8 @@ export class Shop {
       const before = text.split('\n').slice(0, line).join('\n');
       const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma|yaml)|Dockerfile)`/g).at(-1)!;
       if (marker.startsWith('file: ')) this.write(path, code);
-      else if (language === 'diff') this.#patch(path, code);
+      else if (language === 'diff') this.write(path, patched(this.read(path), code));
       else if (language === 'sh' && !code.includes('<id>')) await this.#runBlock(code);
-    }
-  }
-
-  #patch(path: string, diff: string): void {
-    for (const hunk of diff.trimEnd().split(/\n *\/\/ …\n/)) {
-      const without = (sign: string): string =>
-        hunk
-          .split('\n')
-          .filter((line) => !line.startsWith(sign))
-          .map((line) => line.slice(1))
-          .join('\n');
-      this.replace(path, without('+'), without('-'));
     }
   }
 

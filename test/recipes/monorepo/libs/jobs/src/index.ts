@@ -1,0 +1,2 @@
+export * from './create-invoice.job';
+export * from './jobs.module';

@@ -1,0 +1,20 @@
+import { Module } from '@nestjs/common';
+import { ConfigModule } from '@nestjs/config';
+import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
+import { CreateInvoice } from './create-invoice.job';
+import queueConnections from './queue.config';
+import { captureTenant, RestoreTenant } from './tenant';
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    KinetisQueueModule.forRootAsync({
+      connections: ['default'],
+      useFactory: queueConnections,
+      captureMetadata: captureTenant,
+      middleware: [RestoreTenant],
+    }),
+  ],
+  providers: [RestoreTenant, ...provideJobs(CreateInvoice)],
+})
+export class JobsModule {}
