@@ -48,7 +48,7 @@ export interface RecordType<Value> {
   readonly waitable?: Waitable<RecordView<Value>>;
   /** Adds what the writers of a value do not know. */
   stored?(value: Value): Value;
-  /** Reverses `stored()`, if that moves fields. */
+  /** Translates the formats of earlier versions. */
   loaded?(value: Value): Value;
   /** Returns null for a value that needs no record. */
   storage(value: Value, id: string): Awaitable<Storage | null>;

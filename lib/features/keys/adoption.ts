@@ -8,19 +8,17 @@ import type { Intent, PendingPush } from './intent-record.js';
 import {
   adopted,
   compareOrders,
-  hasAdopted,
   hasNext,
   keepingSent,
   type KeyRecord,
   type KeyView,
   knowsJob,
-  lastRestored,
   overtakerOf,
   type Replacement,
   UNUSED_KEY,
 } from './key-record.js';
 import type { NextJobs } from './next-jobs.js';
-import { type Holder, ownerOf, pushTimeOf } from './ownership.js';
+import { type Holder, ownerOf } from './ownership.js';
 import { isPlacedMessage, PLACED_SERIAL } from './placing.js';
 
 export interface AdoptionParts {
@@ -88,15 +86,14 @@ async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion
     await cancelUnlessRunning(tracker, fate.id);
     return adopt(parts, push, occasion);
   }
-  if (!push.isPlaced) await intentRecords.deleteIf(push.name, push.version);
-  if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
-  if (!push.isPlaced) return;
-  if (push.onDuplicate === 'replace' && (await endOfPlaced(parts, push)) !== null)
-    await evictEarlierJobs(parts, push);
   await intentRecords.deleteIf(push.name, push.version);
+  if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
 }
 
-/** A worker of version 0.4.0 runs a placed job without applying its intent. The job may even have left the history since. */
+/**
+ * A placed job can end before its intent is applied, and may even have left the history since. An operator can cancel or remove it,
+ * and version 0.4.0 ran it without reading the intent. Such an intent must not take the key from a later job.
+ */
 async function endOfPlaced(
   { holders }: AdoptionParts,
   { id, state, template }: PendingPush,
@@ -106,28 +103,6 @@ async function endOfPlaced(
   if (value === null) return (await holders.backend?.findJob(template.queue, id)) ? null : 'ran';
   if (value.state === 'cancelled') return 'cancelled';
   return isFinished(value.state) ? 'ran' : null;
-}
-
-/** Cancels the jobs that a placed job should have replaced before it ended. */
-async function evictEarlierJobs(
-  { holders, nextJobs, intentRecords }: AdoptionParts,
-  push: PendingPush,
-): Promise<void> {
-  const { key, template, order } = push;
-  const { next, queued, sent } = await holders.contenders(key, (await nextJobs.records.read(key)).value);
-  // If another call has applied the intent, or a later replacement, these jobs may have got the key since.
-  const [intent, { value, now }] = await Promise.all([
-    intentRecords.read(push.name),
-    nextJobs.records.read(key),
-  ]);
-  if (intent.value === null || overtakerOf(value ?? UNUSED_KEY, order, now) !== null) return;
-  const lateId = value?.replacement?.id === push.id ? value.replacement.late?.id : undefined;
-  const earlier = [next, queued, ...sent]
-    .filter((holder) => holder !== null)
-    .filter((holder) => holder.id !== lateId && pushTimeOf(holder) < Date.parse(template.body.pushedAt));
-  await Promise.all(earlier.map((holder) => holders.evict(holder)));
-  if (value?.last?.id === push.id)
-    await nextJobs.records.update(key, (state) => lastRestored(state, value, earlier));
 }
 
 /** A worker may have claimed a placed job. That worker reads the status once the intent is gone, so the status goes first. */
@@ -145,7 +120,7 @@ async function fateOf(
 ): Promise<Fate> {
   const { holders, intentRecords } = parts;
   const state = value ?? UNUSED_KEY;
-  if (hasAdopted(state, push) || (await endOfPlaced(parts, push)) === 'ran') return { action: 'done' };
+  if (knowsJob(state, push.id) || (await endOfPlaced(parts, push)) === 'ran') return { action: 'done' };
   // Since this call listed the intent, another may have applied it, and the job may have run and left the record.
   if ((await intentRecords.read(push.name)).value === null) return { action: 'done' };
   const overtaker = overtakerOf(state, push.order, now);

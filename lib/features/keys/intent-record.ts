@@ -5,9 +5,6 @@
 // | unsent  | No `place`         | The intent has the only copy of the job.                                  |
 // | placing | `place: 'placing'` | Its producer is storing the job. After a lease, this counts as `unsent`.  |
 // | placed  | `place: 'placed'`  | The job is in its queue, without the backend's key.                       |
-//
-// Version 0.4.0 sends the job of every intent that it can read. So one with a `place` has a prefix whose timers that version
-// leaves alone, and stores its template as `placedJob`.
 import * as v from 'valibot';
 import {
   type JobTemplate,
@@ -19,15 +16,12 @@ import {
 } from '../../state/index.js';
 import { type CommittedOffer, compareOrders, KEY_PREFIX, type NextJob, type Offer } from './key-record.js';
 
-const UNSENT_PREFIX = timerPrefix('key-intent');
-const PLACED_PREFIX = timerPrefix('key-placed');
-export const INTENT_PREFIXES = [UNSENT_PREFIX, PLACED_PREFIX];
+const INTENT_PREFIX = timerPrefix('key-intent');
+/** Version 0.5.0 gives an intent with a `place` the second prefix, and stores its template as `placedJob`. */
+export const INTENT_PREFIXES = [INTENT_PREFIX, timerPrefix('key-placed')];
 export const KEY_PREFIXES = [KEY_PREFIX, ...INTENT_PREFIXES];
 
-export type Intent = IntentFields &
-  ({ readonly template: JobTemplate } | { readonly placedJob: JobTemplate });
-
-interface IntentFields extends Pick<NextJob, 'replaces'> {
+export interface Intent extends Pick<NextJob, 'template' | 'replaces'> {
   readonly key: string;
   readonly producerMs: number;
   /** It is cancelled if another job has taken the key by then. */
@@ -35,6 +29,8 @@ interface IntentFields extends Pick<NextJob, 'replaces'> {
   readonly place?: 'placing' | 'placed' | undefined;
   /** The store's time of the push. Defaults to that of the record's last write. */
   readonly storeMs?: number | undefined;
+  /** Only version 0.5.0 writes it, in place of `template`. */
+  readonly placedJob?: JobTemplate;
 }
 
 /** An intent as it was read. */
@@ -54,7 +50,7 @@ export function newIntent(
 ): Intent {
   return {
     key,
-    ...(place === undefined ? { template } : { placedJob: template }),
+    template,
     replaces: onDuplicate === 'replace',
     drops: onDuplicate === 'drop',
     producerMs,
@@ -63,21 +59,16 @@ export function newIntent(
   };
 }
 
-export function templateOfIntent(intent: Intent): JobTemplate {
-  return 'template' in intent ? intent.template : intent.placedJob;
-}
-
-export function intentNameOf(intent: Intent): string {
-  return (intent.place === undefined ? UNSENT_PREFIX : PLACED_PREFIX) + templateOfIntent(intent).body.id;
+export function intentNameOf(id: string): string {
+  return INTENT_PREFIX + id;
 }
 
 /** Decodes intents, and returns them in the order of their pushes. `deliveredId` is a job that is known to be in its queue. */
 export function pendingPushesOf(views: readonly RecordView<Intent>[], deliveredId?: string): PendingPush[] {
   const pushes = views.flatMap(({ value: intent, record, now }): PendingPush[] => {
     if (intent === null || record === null) return [];
-    const { key, producerMs, storeMs = record.updatedAt } = intent;
+    const { key, template, producerMs, storeMs = record.updatedAt } = intent;
     const { name, version } = record;
-    const template = templateOfIntent(intent);
     const { id } = template.body;
     const state = stateOf(intent, now - record.updatedAt, id === deliveredId);
     const isPlaced = state === 'unsent' ? undefined : true;
@@ -107,6 +98,7 @@ export function intentRecordType(kind: string): RecordType<Intent> {
       v.object({ ...fields, template: TEMPLATE }),
       v.object({ ...fields, placedJob: TEMPLATE }),
     ]),
+    loaded: ({ placedJob, ...intent }) => ({ ...intent, template: placedJob ?? intent.template }),
     storage: ({ key, producerMs, place }) => ({
       due: { inMs: place === 'placing' ? TIMER_LEASE_MS : 0 },
       listed: { group: key, position: Math.floor(producerMs * 1_000) },

@@ -46,8 +46,8 @@ export class Intents {
   holdOf(offer: Offer, now: number): Hold {
     const pushedMs = producerMs();
     const intentOf = (place: Intent['place']) => newIntent(offer, pushedMs, place, now);
-    const placed = intentOf('placed');
-    return this.records.holdOf(intentNameOf(placed), ABSENT, placed, intentOf('placing'));
+    const name = intentNameOf(offer.template.body.id);
+    return this.records.holdOf(name, ABSENT, intentOf('placed'), intentOf('placing'));
   }
 
   /** Returns the record of a key, with its committed intents applied. A worker passes the job that it is about to run. */

@@ -5,7 +5,7 @@
 // | waiting     | next                         | It waits for the key or its time. | withNext, adopted, sendRefused  |
 // | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed          |
 // | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                            |
-// | placed      | sent, with `asNext`          | It is queued, but may not start.  | adopted                         |
+// | placed      | next with `isPlaced`, sent   | It is queued, but may not start.  | adopted                         |
 // | replaced    | replaced                     | Its status must be cancelled.     | withNext, nextCancelled         |
 // | holding     | sent                         | It has the key until it ends.     | sendBegun, arrived, retried     |
 // | postponed   | sent, with `isPostponed`     | The same, but it may not start.   | postponed                       |
@@ -16,7 +16,7 @@
 // `last` by lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
 //
 // A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
-// It is holding once the jobs that it replaces are gone. Until then it is read as `next`: see `storedFormOf()`.
+// It is holding once the jobs that it replaces are gone. Until then it is both `next` and in `sent`.
 // A placed job that replaces nothing is holding at once, by placedBehind.
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
@@ -72,7 +72,7 @@ export interface SentJob {
   /** Its message has an expiry, which cannot be moved. */
   readonly expires?: true | undefined;
   readonly startsBy?: number | null;
-  /** Only the stored form has it. */
+  /** Only version 0.5.0 writes it. See `loadedFormOf()`. */
   readonly asNext?: NextJob | undefined;
 }
 
@@ -219,15 +219,6 @@ export function lastForgotten(state: KeyRecord | null, id: string): KeyRecord | 
   return state?.last?.id === id ? { ...state, last: undefined } : undefined;
 }
 
-/** Jobs were cancelled only after their replacement had ended. `find()` must still return that replacement. */
-export function lastRestored(
-  state: KeyRecord | null,
-  { last }: KeyRecord,
-  cancelled: readonly { readonly id: string }[],
-): KeyRecord | undefined {
-  return state !== null && cancelled.some(({ id }) => id === state.last?.id) ? { ...state, last } : undefined;
-}
-
 /** A job that had its key in the backend has ended without a worker. See `arrived()` for `isSuperseded`. */
 export function holderEnded(
   stored: KeyRecord | null,
@@ -260,12 +251,6 @@ export interface CommittedOffer extends Offer, Pick<NextJob, 'isPlaced'> {
 
 export function knowsJob({ next, replacement, sent }: KeyRecord, id: string): boolean {
   return jobIdOf(next) === id || [replacement, replacement?.late, ...sent].some((job) => job?.id === id);
-}
-
-/** Whether an intent has been applied. A worker of version 0.4.0 lists a placed job in `sent` without applying its intent. */
-export function hasAdopted(state: KeyRecord, { template, isPlaced, onDuplicate }: CommittedOffer): boolean {
-  const mustEvict = isPlaced === true && onDuplicate === 'replace';
-  return knowsJob(mustEvict ? { ...state, sent: [] } : state, template.body.id);
 }
 
 export function compareOrders(one: PushOrder, other: PushOrder): number {
@@ -514,18 +499,7 @@ export function keyGroupOf(queue: string, stage: 'waiting' | 'sent' | FinishedJo
   return `keys:${stage}:${queue}`;
 }
 
-/**
- * Version 0.4.0 would send a placed job again if it were stored as `next`. That version treats it correctly as a job in `sent`,
- * and deletes its entry there when it ends.
- */
-function storedFormOf(state: KeyRecord): KeyRecord {
-  const { next } = state;
-  if (!next?.isPlaced) return state;
-  const sent = state.sent.map((job) => (job.id === jobIdOf(next) ? { ...job, asNext: next } : job));
-  return { ...state, next: null, sent };
-}
-
-/** A later push by version 0.4.0 leaves `asNext` behind, which then no longer counts. */
+/** Version 0.5.0 stores a placed `next` job in its entry of `sent`. That entry is outdated if there was a later replacement. */
 function loadedFormOf(stored: KeyRecord): KeyRecord {
   if (!stored.sent.some(({ asNext }) => asNext)) return stored;
   const placed = stored.sent.find(({ id }) => id === stored.replacement?.id)?.asNext;
@@ -565,5 +539,5 @@ export function keyRecordType(kind: string, keyExpirySeconds: number): RecordTyp
     if (last.end === undefined) return { expires: keptFor(UNFINISHED_SECONDS + (last.heldSeconds ?? 0)) };
     return { expires: keptFor(last.end.keepSeconds), ...listed(last.end.state, -Date.now()) };
   };
-  return { kind, prefix: KEY_PREFIX, schema: SCHEMA, stored: storedFormOf, loaded: loadedFormOf, storage };
+  return { kind, prefix: KEY_PREFIX, schema: SCHEMA, loaded: loadedFormOf, storage };
 }

@@ -10,14 +10,7 @@ import { Batcher, Batchers } from '../../internal/batcher.js';
 import { ignoreOutage } from '../../queue/index.js';
 import { assertWritten, type RecordView, type StateView } from '../../state/index.js';
 import { holderOf, type Read } from './holders.js';
-import {
-  type Intent,
-  intentNameOf,
-  newIntent,
-  type PendingPush,
-  pendingPushesOf,
-  templateOfIntent,
-} from './intent-record.js';
+import { type Intent, intentNameOf, newIntent, type PendingPush, pendingPushesOf } from './intent-record.js';
 import { hasSteps, type KeyedEntry, type KeyParts, offerOf, statusCreationOf } from './key-entries.js';
 import { type KeyView, overtakerOf, UNUSED_KEY } from './key-record.js';
 import { type KeyOutcome, producerMs } from './next-jobs.js';
@@ -27,16 +20,11 @@ import { type Contenders, type Holder, isContested, ownerOf } from './ownership.
 const IN_ONE_STATEMENT = { overlap: 'never', maxCount: 100 } as const;
 const MAX_REMEMBERED_KEYS = 10_000;
 
-interface CreatedIntent {
-  readonly name: string;
-  readonly holder: Holder;
-}
-
 /**
  * The last intent of each key that was created through an object. Other connections cannot see it before the commit. It is only
  * a reason to ask, because the object may stand for another transaction by now.
  */
-const intentsCreatedBy = new WeakMap<object, Map<string, CreatedIntent>>();
+const intentsCreatedBy = new WeakMap<object, Map<string, Holder>>();
 
 /** A key's record, and the intents that were committed before it was read. */
 export type KeyWithIntents = KeyView & { readonly pending?: readonly PendingPush[] };
@@ -131,7 +119,7 @@ export class KeyTransaction {
     const intents = entries.map((entry) =>
       newIntent(offerOf(entry), producerMs(), entry.isPlaced ? 'placed' : undefined),
     );
-    const writes = intents.map((intent) => records.creationOf(intentNameOf(intent), intent));
+    const writes = intents.map((intent) => records.creationOf(intentNameOf(intent.template.body.id), intent));
     // A placed job has its key only with a status. Tracking creates that of any other job after the push.
     const statuses = entries
       .filter(({ isPlaced, job }) => isPlaced && (JSON.parse(job.body) as JobBody).track === undefined)
@@ -139,12 +127,8 @@ export class KeyTransaction {
     assertWritten(await this.#store.write([...writes, ...statuses], { transaction: this.#transaction }));
     const known = intentsCreatedBy.get(Object(this.#transaction));
     const created =
-      known !== undefined && known.size < MAX_REMEMBERED_KEYS ? known : new Map<string, CreatedIntent>();
-    for (const intent of intents)
-      created.set(intent.key, {
-        name: intentNameOf(intent),
-        holder: holderOf(templateOfIntent(intent).body),
-      });
+      known !== undefined && known.size < MAX_REMEMBERED_KEYS ? known : new Map<string, Holder>();
+    for (const { key, template } of intents) created.set(key, holderOf(template.body));
     intentsCreatedBy.set(Object(this.#transaction), created);
   }
 
@@ -180,8 +164,8 @@ export class KeyTransaction {
   }
 
   async #ownIntentOf(key: string): Promise<Holder | null> {
-    const intent = intentsCreatedBy.get(Object(this.#transaction))?.get(key);
-    return intent !== undefined && (await this.#isOwnIntent.add(intent.name)) ? intent.holder : null;
+    const holder = intentsCreatedBy.get(Object(this.#transaction))?.get(key);
+    return holder !== undefined && (await this.#isOwnIntent.add(intentNameOf(holder.id))) ? holder : null;
   }
 
   async #firstLiveOf(pushes: readonly PendingPush[]): Promise<Holder | null> {

@@ -13,10 +13,7 @@ export function needsPlace(
   return limitsOf(connection.settings.limits, queue)?.perGroup?.ordered === true;
 }
 
-/**
- * The serial with which a placed job is stored. A worker of version 0.4.0 then takes it for a retry, and so waits for a running
- * job that has the key in the backend.
- */
+/** The serial with which a placed job is stored. Version 0.5.0 also counts from it to recognize the job's first run. */
 export const PLACED_SERIAL = 1;
 
 /** Moves the key of a job from its header to its body. */

@@ -46,7 +46,7 @@ describeOnDatabases('keyed pushes in transactions', (open) => {
     const id = await committed((transaction) =>
       queue.push(job('gone'), { ...PLACES[1], ...REPLACE, transaction }),
     );
-    // Version 0.4.0 runs the job and accepts the next push, without reading the intent.
+    // Version 0.4.0 ran the job and accepted the next push, without reading the intent.
     await backend.removeJob('ordered', id);
     await main.connection.feature(Tracker).records.update(id, () => null);
     main.connection.keys = null;

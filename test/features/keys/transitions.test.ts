@@ -42,8 +42,9 @@ const sending: any = key.sendBegun(waiting, 'backend', null, NOW);
 const holding = key.handedOver(key.sendBegun(waiting, 'record', null, NOW));
 const replacing = key.withNext(waiting, offerOf('b'), [NOW, 2], NOW);
 const placed = key.adopted(key.UNUSED_KEY, offerOf('a', { isPlaced: true }), null, NOW);
-const { stored, loaded }: any = key.keyRecordType('timer', 60);
-const storedPlaced = stored(placed);
+const { loaded }: any = key.keyRecordType('timer', 60);
+/** As version 0.5.0 stores it. */
+const storedPlaced = { ...placed, next: null, sent: [{ ...placed.sent[0]!, asNext: placed.next! }] };
 const late = (fields = {}) => key.adopted(holding, offerOf('b', { order: [NOW, 0], ...fields }), null, NOW);
 
 it.for<[string, key.KeyRecord | undefined, string]>([
@@ -72,20 +73,12 @@ it.for<[string, key.KeyRecord | undefined, string]>([
   ['the end of an old job', key.holderEnded(waiting, bodyOf('b'), END, false), 'a waiting, a last'],
   ['a retry', key.retried(key.withEnd(holding, 'a', END), bodyOf('a'), NOW), 'a holding, a last'],
   ['a forgotten job', key.lastForgotten(key.heldForLater(null, 'a', 60, NOW), 'a'), ''],
-  [
-    'a late cancellation',
-    key.lastRestored(key.holderEnded(null, bodyOf('b'), END, false), holding, [{ id: 'b' }]),
-    'a last',
-  ],
-  ['a push during that cancellation', key.lastRestored(replacing, holding, [{ id: 'c' }]), 'unchanged'],
   ['a placed push', placed, 'a placed, a last'],
   ['the delivery of a placed job', key.arrived(placed, messageOf('a', { key: 'k' }), NOW), 'unchanged'],
   ['the end of a placed job', key.withEnd(placed, 'a', END), 'a ended'],
-  ['the storing of a placed job', storedPlaced, 'a holding, a last'],
   ['the loading of a placed job', loaded(storedPlaced), 'a placed, a last'],
-  ['its end in version 0.4.0', loaded(key.withEnd(storedPlaced, 'a', END)), 'a ended'],
   [
-    'its replacement in version 0.4.0',
+    'the loading of an outdated placed job',
     loaded(key.handedOver(key.withNext(storedPlaced, offerOf('b'), [NOW, 2], NOW))),
     'a holding, b last',
   ],
