@@ -1,7 +1,6 @@
 // @module-tag release
 // A finding names the class, group, worker, version or queue in which an incident is concentrated, and no other.
 import { expect, test, vi } from 'vitest';
-import { Monitoring } from '../../lib/features/monitoring/index.js';
 import { BROKER, Order, ShortLease } from '../features/steps/support.js';
 import { useVirtualTime } from '../support/time.js';
 import { range } from '../support/worker/client.js';
@@ -298,14 +297,6 @@ test('a partial outage stays reported while its retries are hours away', async (
   await staged.push('0', 20);
   await staged.push('fail', 20, RETRIES);
   await staged.work(80);
-  await theConcern(staged, 'failing');
-});
-
-test('failed attempts are found if their workers report no breakdown', async () => {
-  const staged = await stage();
-  await staged.push('fail', 20, TWICE);
-  await staged.work(8);
-  using _ = vi.spyOn(Monitoring.prototype, 'activities').mockResolvedValue(new Map());
   await theConcern(staged, 'failing');
 });
 

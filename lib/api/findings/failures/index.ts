@@ -1,19 +1,9 @@
 // Finds failing jobs. The breakdowns say where they are concentrated and since when, and the stored jobs whether it still matters.
 import { problem } from '../../../contract/findings.js';
-import {
-  byDimension,
-  DAY_MS,
-  HOUR_MS,
-  MINUTE_MS,
-  type Period,
-  periodsSince,
-  type QueueMetrics,
-  withoutNumbers,
-} from '../../../features/monitoring/index.js';
+import { DAY_MS, withoutNumbers } from '../../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../../features/outbox/index.js';
 import { truncateText } from '../../../queue/truncate.js';
 import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT } from '../../inspect/index.js';
-import { totalOf } from '../comparison.js';
 import { aboutJobs, type HealthFinding, type Scope } from '../finding.js';
 import { type Observed, ONGOING_MS, worstOf } from './observed.js';
 import { countedFailures, storedFailures } from './permanent.js';
@@ -38,7 +28,7 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
       connection,
       queue,
       counts,
-      periods: fullerPeriods(activity.get(queue)?.periods ?? [], history),
+      periods: activity.get(queue)?.periods ?? [],
       errors: history?.errors ?? [],
       failed: jobs.filter(({ finishedAt }) => Number(finishedAt) > Date.now() - DAY_MS),
       retrying: jobs.filter((job) => isRetrying(job) && !isPostponed(job)),
@@ -53,28 +43,6 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
     );
   }
   return findings.filter((finding) => finding !== null);
-}
-
-/** Workers of 0.4.0 report no breakdown. If they had most of the failed attempts, the plain history is used instead. */
-function fullerPeriods(periods: readonly Period[], history: QueueMetrics | undefined): readonly Period[] {
-  const plain = (history?.points ?? []).flatMap(({ from, succeeded, failed, retried, deferred = 0 }) => {
-    const total = {
-      runs: succeeded + failed + retried + deferred,
-      runMs: 0,
-      succeeded,
-      failed,
-      retried,
-      deferred,
-    };
-    return total.runs === 0
-      ? []
-      : { ...byDimension(() => []), total, from: Number(from), to: Number(from) + MINUTE_MS };
-  });
-  const errorsIn = (all: readonly Period[]): number => {
-    const { failed, retried, deferred } = totalOf(periodsSince(all, Date.now() - HOUR_MS));
-    return failed + retried + deferred;
-  };
-  return errorsIn(plain) > 2 * errorsIn(periods) ? plain : periods;
 }
 
 const errorKindOf = (finding: HealthFinding | null): string => withoutNumbers(finding?.example?.error ?? '');
