@@ -5,9 +5,9 @@ import type { RedisBackend } from '../../../lib/backends/redis/redis.backend.js'
 import type { NewJob, ReservedItem } from '../../../lib/contract/index.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { waitFor } from '../../support/eventually.js';
-import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
+import { idOf, newJob, newPrefix, openRedis } from '../../support/redis/queue.js';
 import { openRecordedRedis } from '../../support/redis/recording.js';
-import { documentedPermissions, keysOf } from '../../support/redis/servers.js';
+import { keysOf } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
 type Shape = Parameters<typeof newJob>[0];
@@ -175,7 +175,7 @@ describe.runIf(isTested('redis'))('keyed, tracked and plain jobs in one queue', 
   });
 });
 
-describe.runIf(isTested('redis'))('alongside a version that knows no locators', () => {
+describe.runIf(isTested('redis'))('in the data of a version that knew no locators', () => {
   it.each(['missing', 'stale'])('a job whose locator is %s is found by a scan', async (kind) => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
@@ -191,27 +191,6 @@ describe.runIf(isTested('redis'))('alongside a version that knows no locators', 
     expect(await backend.rescheduleJob('mail', job.id, { delaySeconds: 0.001 })).toBe(true);
     expect(idOf(await waitFor('the job', async () => (await backend.reserve(['mail'], 9))[0]))).toBe(job.id);
   });
-
-  it.each([[[]], [['-hrandfield']]])(
-    'the locators of the jobs that it ends do not pile up: %j',
-    async (rules) => {
-      const server = await privateRedis();
-      const client = clientOf(server);
-      await client.acl('SETUSER', 'queue', ...documentedPermissions().rules, '+hrandfield', ...rules);
-      const backend = await openRedis({ url: server.url.replace('//', '//queue:hunter2@') });
-      const waiting = tracked({ delaySeconds: 3_600 });
-      await backend.store([waiting]);
-      const locators = queueKey('kinetis_queue', 'mail', 'locators');
-      for (let round = 0; round < 20; round += 1) {
-        await backend.store(many(1_000, () => tracked()));
-        await client.del(queueKey('kinetis_queue', 'mail', 'prioritized'));
-      }
-      expect(await client.hlen(locators)).toBeLessThan(15_000);
-      expect(await client.hexists(locators, waiting.id)).toBe(rules.length === 0 ? 1 : 0);
-      expect(await backend.removeJob('mail', waiting.id)).toBe(true);
-      expect(await keysOf(client, 'kinetis_queue:{mail}')).toEqual([]);
-    },
-  );
 });
 
 describe.runIf(isTested('redis'))('the ack of a tracked job that is sent with a reserve', () => {

@@ -7,5 +7,5 @@
 local found, cursor = search(ARGV[1])
 if not found or RUNNING_OF[found.name] then return cursor or 0 end
 local outcome = remove_job(found)
-if changed_locators > 0 then remove_stale_locators() end
+if has_freed_locator then remove_stale_locators() end
 return outcome

@@ -9,5 +9,5 @@ for i = 4, #ARGV do
   local found = by_locator(ARGV[i])
   outcomes[i - 3] = found and not RUNNING_OF[found.name] and remove_job(found) or 0
 end
-if changed_locators > 0 then remove_stale_locators() end
+if has_freed_locator then remove_stale_locators() end
 return outcomes

@@ -60,5 +60,4 @@ end
 local delay = tonumber(ARGV[4]) or 0
 if delay > 0 or is_delayed then move(delay > 0 and due_after(delay)) else replace_in_place() end
 if old_ref ~= '' and old_ref ~= job[13] then redis.call('HDEL', BODIES, old_ref) end
-if changed_locators > 0 then remove_stale_locators() end
 return 1

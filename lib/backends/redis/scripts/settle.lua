@@ -92,7 +92,7 @@ while i <= #ARGV do
   i = settle[ARGV[i]](token, i + 2, member, entry)
 end
 applied[#applied + 1] = has_failed and prune_failed(max_age, max_count) or 0
-if changed_locators > 0 then
+if has_freed_locator then
   -- @include locators
   remove_stale_locators()
 end

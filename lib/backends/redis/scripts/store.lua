@@ -7,10 +7,6 @@
 -- @include packed, locators-key, now, member, locate, ready, groups, store-job, when-full
 if ARGV[3] == '1' then run_when_full() end
 local stored = store_jobs(4, #ARGV)
-if changed_locators > 0 then
-  -- @include notes, locators
-  remove_stale_locators()
-end
 -- Notifications are optional, so a forbidden PUBLISH is not an error.
 if ARGV[1] ~= '' then redis.pcall('PUBLISH', ARGV[1], ARGV[2]) end
 return stored

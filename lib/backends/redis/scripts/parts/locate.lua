@@ -5,5 +5,4 @@
 local function locate(job, name, score, value, is_forced)
   if not job or not (is_forced or has_locator(job)) then return end
   redis.pcall('HSET', LOCATORS, job[10], name .. ' ' .. score .. ' ' .. string.sub(value, 1, #value - #job.body))
-  changed_locators = changed_locators + 1
 end

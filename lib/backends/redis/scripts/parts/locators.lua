@@ -43,24 +43,12 @@ local function follow(locator)
   if is_job(value) then return name, value end
 end
 
--- Covers the notes of parts/notes.lua and the reserved jobs.
-local SPARE_LOCATORS = 10000
-
 local function is_empty()
   return KEY.running and redis.call('EXISTS', PENDING, PRIORITIZED, DELAYED, GROUP_READY, GROUP_DELAYED, RUNNING, GROUP_RUNNING) == 0
 end
 
--- Versions up to 0.2.0 leave the locators of the jobs that they end. Once most locators are stale, a sample is checked.
+-- What an empty queue has left in `locators` is the notes of parts/notes.lua, and stale locators.
 local function remove_stale_locators()
   local size = redis.pcall('HLEN', LOCATORS)
-  if type(size) ~= 'number' or size == 0 then return end
-  if size <= MOST_DELETED_AT_ONCE and is_empty() then return redis.pcall('DEL', LOCATORS) end
-  local waiting = PENDING_SIZE + PRIORITIZED_SIZE + DELAYED_SIZE + GROUP_READY_SIZE + GROUP_DELAYED_SIZE
-  if size <= 2 * (waiting + changed_locators) + SPARE_LOCATORS then return end
-  local sample = redis.pcall('HRANDFIELD', LOCATORS, 100 + 3 * changed_locators, 'WITHVALUES')
-  -- The user may lack this permission. The jobs are then found by a scan until they next move.
-  if sample.err then return redis.pcall('DEL', LOCATORS) end
-  for i = 1, #sample, 2 do
-    if not follow(sample[i + 1]) then redis.pcall('HDEL', LOCATORS, sample[i]) end
-  end
+  if type(size) == 'number' and size > 0 and size <= MOST_DELETED_AT_ONCE and is_empty() then redis.pcall('DEL', LOCATORS) end
 end

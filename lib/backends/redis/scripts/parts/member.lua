@@ -31,7 +31,7 @@ local function is_tracked(version, ref, text)
 end
 
 -- See parts/locate.lua.
-local changed_locators = 0
+local has_freed_locator = false
 local function has_locator(job)
   return job[9] ~= '' or is_tracked(job[1], job[13], job.body)
 end
@@ -40,7 +40,7 @@ end
 local function free(job, keep_body)
   if has_locator(job) then
     redis.pcall('HDEL', LOCATORS, job[10])
-    changed_locators = changed_locators + 1
+    has_freed_locator = true
   end
   if job[9] ~= '' and redis.call('HGET', UNIQUE, job[9]) == job[10] then redis.call('HDEL', UNIQUE, job[9]) end
   if job[13] ~= '' and not keep_body then redis.call('HDEL', BODIES, job[13]) end

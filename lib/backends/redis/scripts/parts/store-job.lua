@@ -80,10 +80,7 @@ local function store_jobs(first, last, are_keys_free)
     local key, name, score, start = position_of(head, ref, rank, group, since or due_after(delay), delay > 0)
     local is_located = unique ~= '' or is_tracked(string.match(head, '^[^|]*'), ref, body)
     if key == PRIORITIZED and rank == 0 and not is_located then add(PENDING, start .. body) else add(key, score, start .. body) end
-    if is_located then
-      add(LOCATORS, id, name .. ' ' .. score .. ' ' .. start)
-      changed_locators = changed_locators + 1
-    end
+    if is_located then add(LOCATORS, id, name .. ' ' .. score .. ' ' .. start) end
     return 1
   end
 

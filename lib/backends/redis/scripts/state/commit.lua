@@ -15,7 +15,7 @@
 local result, results, shards, old, when_full = { math.floor(now), nil, nil }, {}, {}, {}, nil
 local VALUES_PER_COMMAND, MANY_RECORDS = 250, 16
 -- The queue of the current commit, and what is left to do for it.
-local base, RUNNING, queue, acked, pushed
+local base, RUNNING, queue, acked
 
 -- Lua creates every function anew in each run, so those for keys, groups and other options wait until a commit needs them.
 local function open_queue()
@@ -33,8 +33,7 @@ local function close_queue()
     call('ZREM', base .. 'leased', unpack(acked))
     end_tracked(1, #acked)
   end
-  -- This checks at least 100 locators if many are stale, so about one push in 64 does it.
-  if queue or clock[2] % 64 < pushed then open_queue().tidy(pushed) end
+  if queue then queue.tidy() end
 end
 
 -- Returns the key of an index after a check of its type. The first check also finds out whether the server is full.
@@ -52,7 +51,7 @@ local function push(first, last)
     locators[size + 1], locators[size + 2] = ARGV[i], 'prioritized ' .. since .. ' q1|' .. ARGV[i + 1] .. '|' .. since .. '|||'
     size = size + 2
     if size == 2 * VALUES_PER_COMMAND or i + 3 > last then
-      pushed = pushed + call('ZADD', base .. 'prioritized', unpack(members, 1, size))
+      call('ZADD', base .. 'prioritized', unpack(members, 1, size))
       redis.pcall('HSET', base .. 'locators', unpack(locators, 1, size))
       size = 0
     end
@@ -108,7 +107,7 @@ end
 
 local at, count = 3, tonumber(ARGV[1])
 for n = 1, count do
-  if ARGV[at] ~= '' then base, RUNNING, queue, acked, pushed = ARGV[at], ARGV[at] .. 'running', nil, {}, 0 end
+  if ARGV[at] ~= '' then base, RUNNING, queue, acked = ARGV[at], ARGV[at] .. 'running', nil, {} end
   local names, action, jobs = ARGV[at + 1], ARGV[at + 2], at + 6 + 6 * ARGV[at + 4]
   local last = jobs - 1 + ARGV[at + 5] * (action == 'push' and 3 or 8)
   local is_done, outcome = pcall(commit, action, ARGV[at + 3], at + 6, jobs, last)

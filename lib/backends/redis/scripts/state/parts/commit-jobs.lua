@@ -30,7 +30,6 @@ function queue.replace(id, first, last)
   return outcome
 end
 
-function queue.tidy(added)
-  changed_locators = changed_locators + added
-  if changed_locators > 0 then remove_stale_locators() end
+function queue.tidy()
+  if has_freed_locator then remove_stale_locators() end
 end
