@@ -1,5 +1,4 @@
-// A job's option `telemetry` is stored under BullMQ's short names. Version 0.4.0 rejects the long name when it retries a job
-// or adds the next one, but it passes other keys on.
+// A job's option `telemetry` is stored under BullMQ's short names.
 import { MAX_METADATA_BYTES } from '../contract/index.js';
 import { warnOnce } from './errors.js';
 import type { JobsOptions } from './job-options.js';

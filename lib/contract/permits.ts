@@ -39,7 +39,7 @@ interface Permits {
   /** The state of the rate. See `startsAllowed()`. */
   readonly fullAt: number;
   readonly pausedUntil: number;
-  /** The start of the pause, while it lasts. Every write of version 0.4.0 erases it. */
+  /** The start of the pause, while it lasts. Data of version 0.4.0 lacks it. */
   readonly pausedAt?: number | undefined;
   readonly holders: readonly Holder[];
 }

@@ -63,7 +63,7 @@ export function deadHeaders(
 ): MessageHeaders {
   const { cause, error, message, stack } = death.failure;
   return {
-    // A shovel or a retry by version 0.4.0 would keep the count, and the job would fail again without running.
+    // A shovel would keep the count, and the job would fail again without running.
     ...without(['crashes'], returnedHeaders(received, queueType, {})),
     id: death.id,
     originalQueue: death.queue,
@@ -97,7 +97,7 @@ function without(names: readonly string[], headers: MessageHeaders): MessageHead
 export function failedJobIn(queue: string, workQueue: string, message: Message): StoredFailedJob {
   const { headers } = receivedContent(message);
   const { id, failure, failedAt } = readDeath(headers, workQueue);
-  // Version 0.4.0 keeps the headers that it does not know, also when it retries the job and fails it again.
+  // If version 0.4.0 retried the job and failed it again, these headers describe an earlier failure.
   const { failedRun, failedRunAt } = (headers ?? {}) as MessageHeaders;
   const run = failedRunAt === failedAt?.toISOString() ? parseJobRun(failedRun) : undefined;
   return {

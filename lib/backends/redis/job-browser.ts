@@ -32,7 +32,7 @@ const NEIGHBOURS_PAGE = 200;
 /** The server does nothing else while a script runs. */
 const IDS_PER_SCRIPT = 100;
 
-/** A scan can miss a job that an older worker moves meanwhile. A key whose job was deleted by hand is never found. */
+/** A scan can miss a job without a locator that a worker moves meanwhile. A key whose job was deleted by hand is never found. */
 const MOST_SCANS_FOR_KEY = 5;
 
 /** The result of scripts/browse.lua. */

@@ -12,8 +12,8 @@ const EARLY_MS = 5;
 const SHARED_CHECK_FROM = 3;
 
 /**
- * No queue name begins with this. Version 0.4.0 reads the words after a space as queues that are empty, so an announcement
- * has no space. Its lines are the database, the worker, the queues, and what scripts/parts/announcement.lua appends.
+ * No queue name begins with this. The lines of an announcement are the database, the worker, the queues, and what
+ * scripts/parts/announcement.lua appends.
  */
 const ANNOUNCEMENT = '@';
 

@@ -12,7 +12,7 @@ const DELAY = { shortestMs: 25, longestMs: 100 };
  */
 const BACKOFF = { largestFactor: 8, forMs: 5_000 };
 
-/** No topic begins with this, so older versions ignore an announcement. */
+/** No topic begins with this. */
 const ANNOUNCEMENT = '@';
 
 /**

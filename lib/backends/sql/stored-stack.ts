@@ -1,4 +1,4 @@
-// The table of failed jobs has no column for the run, so it is a last line of `stack`. Version 0.4.0 shows that line.
+// The table of failed jobs has no column for the run, so it is a last line of `stack`.
 import { type FailSettlement, type JobRun, parseJobRun } from '../../contract/index.js';
 
 const RUN_LINE = '\nkinetis-run: ';

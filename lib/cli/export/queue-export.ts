@@ -71,7 +71,7 @@ export class QueueExport extends QueueTransfer {
     }
   }
 
-  /** A native worker or one of version 0.3.0 is not listed, and shows only by the jobs that it takes. */
+  /** A native worker is not listed, and shows only by the jobs that it takes. */
   async #assertNoWorker(): Promise<void> {
     const { views } = await reportsOf(this.binding).workers.list(this.binding.queue, 1);
     if (views.length > 0 || this.tally.mayRunTwice > 0)

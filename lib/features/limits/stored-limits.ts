@@ -40,9 +40,8 @@ const SCHEMA = v.object({
 interface LimitsRecord extends VersionedLimits {
   readonly override?: Override | null;
   /**
-   * Version 0.4.0 stores the rate with its pace here, and without it in `override`. It also reads a pace in `override`.
-   * This version stores the time of the override here. Version 0.4.0 ignores that value, and replaces it with each change
-   * of the override. It would keep any other field, which would then be the time of an earlier override.
+   * The time of the override, which version 0.5.0 also reads from here.
+   * Data of version 0.4.0 has the rate with its pace here instead, and without the pace in `override`.
    */
   readonly pacedRate?: Rate | { readonly overriddenAt: number } | undefined;
 }

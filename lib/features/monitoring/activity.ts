@@ -1,5 +1,5 @@
 // The record of a queue's breakdowns over the last week. Its periods are joined as they age, so its size is bounded.
-// It is separate from the other history, which workers of 0.4.0 rewrite. Nothing here does I/O.
+// Nothing here does I/O.
 import {
   type Breakdown,
   decodeBreakdown,

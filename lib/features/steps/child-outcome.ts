@@ -22,7 +22,6 @@ import { ENDED_MS } from './run-record.js';
 export interface ChildOutcome
   extends StoredResult, Partial<Pick<JobRecord, 'state' | 'queue' | 'isSuspended' | 'leftovers'>> {
   readonly finishedAt: number;
-  /** `exact` is nested, so that a worker of 0.4.0 drops it when it records a later error. */
   readonly error:
     | (NonNullable<JobRecord['error']> & { readonly exact?: JobRecord['exactError'] })
     | null

@@ -73,7 +73,7 @@ export interface Run {
   readonly deadlineAt: number;
   /** When a worker looks at the record again, if it has a job. */
   readonly checkAt: number;
-  /** The next search for the message of a queued job. It is not `checkAt`, at which version 0.4.0 sends the job again unseen. */
+  /** The next search for the message of a queued job. At `checkAt`, the job is sent again without a search. */
   readonly lookup?: { readonly at: number; readonly waitMs: number };
   readonly parkedAt?: number;
   readonly waits?: Waits | undefined;

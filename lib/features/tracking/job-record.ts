@@ -104,7 +104,7 @@ export interface JobRecord
   // The remaining fields are only for display.
   /** The worker of the latest attempt, unless that attempt is in `failures`. */
   readonly worker?: string | undefined;
-  /** That worker's version, or null if it has none. Version 0.4.0 leaves it out. */
+  /** That worker's version, or null if it has none. Data of version 0.4.0 lacks it. */
   readonly appVersion?: string | null | undefined;
   readonly failures?: readonly StoredStart[] | undefined;
   readonly starts?: StoredStarts | undefined;

@@ -3,10 +3,10 @@
 // | Start                            | Place                                                                |
 // | -------------------------------- | -------------------------------------------------------------------- |
 // | The running or successful one    | The status's own fields, so a job that succeeds at once has no list  |
-// | One of the last ten that failed  | `failures`, which version 0.4.0 reads. `starts` has its index there. |
+// | One of the last ten that failed  | `failures`. `starts` has its index there.                            |
 // | Any other                        | `starts`                                                             |
 //
-// Version 0.4.0 erases `starts` and `appVersion` when it starts or retries a job, and so before it changes `failures`.
+// A status in which version 0.4.0 recorded the last start or retry has `failures`, but neither `starts` nor `appVersion`.
 import { storable } from '../../queue/index.js';
 import {
   claimLeftMs,
@@ -63,7 +63,7 @@ interface StartFields extends Pick<JobRecord, 'failures'> {
 /** Returns the latest recorded start of a job in any state, or null if it has none. */
 export function lastStartOf(record: JobRecord): Omit<JobStart, 'outcome' | 'error'> | null {
   const last = hasOpenStart(record) ? openStart(record, false) : endedStarts(record).at(-1);
-  // Version 0.4.0 leaves only the time of a start that was requeued, and an earlier failure must not stand for that.
+  // Version 0.4.0 left only the time of a start that was requeued, and an earlier failure must not stand for that.
   const isOutdated =
     record.starts === undefined && record.startedAt !== undefined && record.startedAt !== last?.startedAt;
   return last === undefined || isOutdated ? null : shown(last, record);
@@ -169,7 +169,7 @@ function openStart(record: JobRecord, isClaimed: boolean): StoredStart {
   const { state, finishedAt, claimMs } = record;
   if (isClaimed) return latestStart(record, { outcome: 'running' });
   if (state === 'succeeded') return latestStart(record, { outcome: 'succeeded', finishedAt });
-  // Version 0.4.0 removes a claim without recording how its run has ended.
+  // Version 0.4.0 removed a claim without recording how its run had ended.
   if (state !== 'running' && claimMs === undefined) return latestStart(record, { outcome: 'unknown' });
   return latestStart(record, { outcome: 'lease-lost', error: STALLED });
 }
@@ -186,7 +186,7 @@ function shortened(start: StoredStart, maxLength: number): StoredStart {
 }
 
 function shown(start: StoredStart, { pushedAt }: JobRecord): JobStart {
-  // Version 0.4.0 stores no outcome, and its error for an expired claim guesses at a crash.
+  // Version 0.4.0 stored no outcome, and its error for an expired claim guessed at a crash.
   const isOldStall = start.outcome === undefined && start.finishedAt === undefined;
   return {
     attempt: start.attempts,

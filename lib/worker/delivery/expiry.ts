@@ -31,7 +31,7 @@ export function expiryOf(
   // Without `freeDeferral`, the backend does not store the mark.
   if (freeDeferral && header.graceRounds < UNSTARTED_MARK) return null;
   const extraSeconds = freeDeferral ? Math.floor(header.graceRounds / UNSTARTED_MARK) - 1 : 0;
-  // Version 0.2.0 fires a stored schedule without renewing the due time.
+  // Version 0.2.0 fired a stored schedule without renewing the due time.
   return Math.max(dueAt, body.schedule?.at ?? 0) + (expiresInSeconds + extraSeconds) * 1_000;
 }
 

@@ -69,13 +69,12 @@ describe('the idle workers of a Redis queue', () => {
     expect(await wokenWithin(0)).toEqual([3]);
   });
 
-  it('ignore the announcements of another database and of version 0.4.0', async () => {
-    const { first, publish, announce, wokenWithin } = fleet();
+  it('ignore the announcements of another database', async () => {
+    const { first, announce, wokenWithin } = fleet();
     const stranger = new Waits('channel', POLL_MS);
     stranger.subscribed(1);
     announce(first, 'idle', 10);
     announce(stranger, 'idle', -1);
-    publish('@abcdefgh mail');
     expect(await wokenWithin(10)).toEqual([49]);
   });
 });

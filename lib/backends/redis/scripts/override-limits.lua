@@ -12,7 +12,7 @@ local function is_same(a, b)
 end
 
 -- The time is stored as an earlier value of the first field, as in {"rate":<time>,"rate":null}. JSON parsers keep the last
--- value. So version 0.4.0 does not see the time, and erases it with each change. It would leave any other field behind.
+-- value. Version 0.5.0 reads the time from there, and data of version 0.4.0 has none.
 local function with_time(json)
   return (string.gsub(json, '^{("%a+":)', '{%1' .. string.format('%.0f', math.floor(now)) .. ',%1'))
 end

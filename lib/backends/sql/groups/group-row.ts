@@ -2,8 +2,8 @@ import { latestFullAt, nextStartAt, type Rate, startsAllowed } from '../../../co
 import type { SqlRow } from '../executor/sql-executor.js';
 
 /**
- * A grouped job has state 2, and one of these is added to its `due_at`. Version 0.1.0 takes it for a job whose lease never
- * ends, and so never touches it (ADR 0042). Statements have them as `kinetis_group_ready()` and `kinetis_group_timed()`.
+ * A grouped job has state 2, and one of these is added to its `due_at`. Version 0.1.0 took it for a job whose lease never
+ * ends, and so never touched it (ADR 0042). Statements have them as `kinetis_group_ready()` and `kinetis_group_timed()`.
  */
 export const GROUP_READY = 2e15;
 export const GROUP_TIMED = 4e15;
@@ -40,7 +40,7 @@ export interface GroupRow {
   pausedUntil: number;
   /**
    * The start of the pause, or null if it is unknown. It is stored in `last_turn`, which only the queue's own row needs.
-   * Version 0.4.0 sets that to 0 whenever it saves a group, so the time never applies to a later pause.
+   * That is 0 in data of version 0.4.0.
    */
   pausedAt: number | null;
   /** The id of the last job that started in an ordered group. It holds the group for as long as it exists. */

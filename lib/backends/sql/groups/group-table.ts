@@ -297,7 +297,7 @@ export class GroupTable {
     return table.save([{ ...groupRowOf(this.#queue, null), pausedAt, pausedUntil }]);
   }
 
-  /** Returns null if the stored start belongs to another pause, because version 0.4.0 has paused the queue since. */
+  /** Returns null if the stored start belongs to another pause. Version 0.4.0 stored no start for its pauses. */
   async findPauseStart(own: QueueRow): Promise<number | null> {
     const row = await new GroupTable(this.#session, this.#dialect, 'pause/').find(this.#queue);
     return row.pausedUntil === own.pausedUntil ? row.pausedAt : null;

@@ -112,7 +112,7 @@ it('a publish is persistent, mandatory and has an id, and has a priority only wi
   });
 });
 
-it('the run of a dead letter is ignored after an older worker has failed the job again', () => {
+it('the run of a dead letter is ignored if version 0.4.0 has failed the job again', () => {
   const run = { worker: 'w1', appVersion: '2.0', durationMs: 5 };
   const dead = deadHeaders({}, 'classic', { queue: 'mail', id, failure, failedAt, run });
   const runIn = (headers: object) =>

@@ -7,7 +7,7 @@ local function note_end(job, is_kept_as_failed)
   redis.pcall('HSET', LOCATORS, note_field(job[10]), job[10] .. '|' .. (is_kept_as_failed and 'failed' or clock[1]))
 end
 
--- Versions up to 0.2.0 can store the id again without a locator, so a note holds only for a while, or until a retry.
+-- The id can be stored again, and its locator can be missing. So a note holds only for a while, or until a retry.
 local function has_ended(id)
   local note = redis.pcall('HGET', LOCATORS, note_field(id))
   if type(note) ~= 'string' or string.sub(note, 1, #id + 1) ~= id .. '|' then return false end

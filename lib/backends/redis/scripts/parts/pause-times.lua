@@ -1,6 +1,6 @@
--- The start of a pause is stored with its end in `timers`, so it never applies to a later pause by version 0.4.0.
--- A pause until a resume ends at ENDLESS_FROM plus its start. That version writes twice ENDLESS_FROM.
--- A timed pause has a second timer with the same score, `since:<start>:<group>`, which every version removes when it has passed.
+-- The start of a pause is stored with its end in `timers`.
+-- A pause until a resume ends at ENDLESS_FROM plus its start. In data of version 0.4.0, it ends at twice ENDLESS_FROM.
+-- A timed pause has a second timer with the same score, `since:<start>:<group>`, which is removed when it has passed.
 local ENDLESS_FROM = 5e14
 
 local function pause_end(group)
