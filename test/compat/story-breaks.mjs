@@ -221,16 +221,9 @@ export const STORY_BREAKS = [
     'isolatedJobs',
     'the result of the child',
   ),
-  storedBy050('lost starts', renamed('ended'), 'longStartHistories', ''),
-  storedBy050('lost ends of starts', renamed('hasLatest'), 'continuedStartHistories', VIEWS),
-  storedBy050(
-    'misread outcomes of starts',
-    relabelled('parked'),
-    'continuedStartHistories',
-    'the starts',
-    'sqlite',
-    rollback,
-  ),
+  storedBy050('lost failed starts', renamed('failures'), 'longStartHistories', VIEWS),
+  storedBy050('lost ends of starts', renamed('hasLatest'), 'cancelledStarts', VIEWS),
+  storedBy050('lost starts of parked jobs', renamed('ended'), 'continuedStartHistories', 'Cannot read'),
   storedBy050('lost breakdowns', relabelled('activity:'), 'breakdowns', VIEWS),
   storedBy050('misread breakdowns', [/"runs",(\s+)"runMs"/g, '"runMs",$1"runs"'], 'breakdowns', VIEWS),
   storedBy050(
@@ -250,7 +243,7 @@ export const STORY_BREAKS = [
   storedBy050(
     'lost placed intents',
     relabelled('key-placed'),
-    'placedInTransactions',
+    'placedInPausedGroups',
     'job status',
     'postgres',
   ),
@@ -261,10 +254,5 @@ export const STORY_BREAKS = [
     'the replacement',
     'sqlite',
   ),
-  storedBy050(
-    'lost placed replacements',
-    renamed('asNext'),
-    'placedBehindCrashedJobs',
-    'retries of a replaced job',
-  ),
+  storedBy050('lost placed replacements', renamed('asNext'), 'placedBehindCrashedJobs', 'job status'),
 ];

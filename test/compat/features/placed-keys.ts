@@ -40,15 +40,34 @@ export async function placedInTransactions(deploy: Deploy): Promise<void> {
   await deploy.expectRuns({ 'old tier': 0, 'new tier': 1 });
 }
 
+/** Nobody reads the key or receives the new job, so only the timer of the intent can cancel the old job. */
+export async function placedInPausedGroups(deploy: Deploy): Promise<void> {
+  if (!deploy.setup.isSql) return;
+  const { writer } = deploy;
+  await deploy.reach('stopped');
+  await writer.call('admin', 'pauseGroup', 'ordered', 'rank');
+  const old = await writer.call('push', specOf('rank', 'old', { track: true }));
+  const committer = await deploy.committer(writer);
+  await committer.call('pushInTransaction', specOf('rank', 'new', REPLACE));
+
+  await deploy.reach('finishing');
+  await deploy.untilStatus(deploy.reader, old, { state: 'cancelled' });
+  await deploy.reader.call('admin', 'resumeGroup', 'ordered', 'rank');
+  await deploy.ran('new rank');
+  await deploy.expectRuns({ 'old rank': 0, 'new rank': 1 });
+}
+
 /** The writer dies while replacements wait for its running jobs. The reader replaces one of them again. */
 export async function placedBehindCrashedJobs(deploy: Deploy): Promise<void> {
   if (deploy.setup.isBroker) return;
   const { writer } = deploy;
   const queue = 'crashing-ordered';
   await deploy.reach('crashing');
-  const placed: string[] = [];
+  const [old, placed]: [string[], string[]] = [[], []];
   for (const key of ['fare', 'price']) {
-    await writer.call('push', specOf(key, 'old', { queue, behaviour: 'hang' }));
+    old.push(
+      await writer.call('push', specOf(key, 'old', { queue, behaviour: 'hang', track: key === 'fare' })),
+    );
     await deploy.ran(`old ${key}`);
     placed.push(await writer.call('push', specOf(key, 'new', { queue, ...REPLACE })));
     await writer.call('push', { label: `after the ${key}`, queue, group: key });
@@ -61,8 +80,12 @@ export async function placedBehindCrashedJobs(deploy: Deploy): Promise<void> {
   const { reader } = deploy;
   expect(await reader.call('push', specOf('fare', 'repeated', { queue })), 'a duplicate').toBeNull();
   await reader.call('push', specOf('price', 'newest', { queue, ...REPLACE }));
+  await reader.call('pause', queue);
 
   await deploy.reach('finishing');
+  // In a paused queue, only the timer of the key can cancel the old job.
+  await deploy.untilStatus(reader, old[0]!, { state: 'cancelled' });
+  await reader.call('resume', queue);
   await Promise.all([deploy.ran('after the fare'), deploy.ran('newest price')]);
   deploy.expectOrder('new fare', 'after the fare');
   deploy.expectOrder('after the price', 'newest price');

@@ -28,6 +28,21 @@ export async function longStartHistories(deploy: Deploy): Promise<void> {
   ]);
 }
 
+/** The status of a cancelled job still names its worker, and must not count that as another start. */
+export async function cancelledStarts(deploy: Deploy): Promise<void> {
+  const { writer } = deploy;
+  const id = await writer.call('push', {
+    label: 'cancelled start',
+    queue: 'all',
+    behaviour: 'hold',
+    track: true,
+  });
+  await deploy.ran('cancelled start');
+  await writer.call('cancel', id);
+  await deploy.until(async () => expect(await startsOf(writer, id)).toMatchObject(historyOf('cancelled')));
+  await deploy.handOver((client) => startsOf(client, id));
+}
+
 /** The reader adds a start to a job that has parked, to one that has failed, and to one whose worker was killed. */
 export async function continuedStartHistories(deploy: Deploy): Promise<void> {
   const { writer } = deploy;
