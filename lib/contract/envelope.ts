@@ -46,14 +46,14 @@ export interface JobHeader {
   readonly attempts: number;
   /** How many times the job was deferred. */
   readonly deferrals: number;
-  /** How many times the job was requeued because a worker could not rebuild it. See also `UNSTARTED_MARK` and `WAKE_MARK`. */
+  /** How long the job has waited for a worker that can rebuild it, in rounds of 30 seconds. See also `UNSTARTED_MARK` and `WAKE_MARK`. */
   readonly graceRounds: number;
   /** The job's lease in seconds, or null to use the connection's. */
   readonly leaseSeconds: number | null;
   readonly priority: number;
   /**
-   * The queue is ordered by rank, highest first. It is the priority, or `DEFERRED_RANK` after a deferral. A reserve
-   * resets it to `priority` atomically, so a job whose lease expires does not keep the higher rank.
+   * The queue is ordered by rank, highest first. It is the priority, `DEFERRED_RANK` after a deferral, or the lowest
+   * priority after a worker could not rebuild the job. A reserve resets it to `priority` atomically, so a job whose lease expires does not keep the higher rank.
    */
   readonly rank: number;
   /** The SHA-256 hash of the unique key as 64 hexadecimal digits, or null if the job has no unique key. */

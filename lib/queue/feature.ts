@@ -89,6 +89,11 @@ export interface Feature {
    * none. It is called only for a job whose start the worker delays.
    */
   startMarginMs?(delivery: HeldDelivery): number;
+  /**
+   * Returns whether another live worker of the job's queue may have its class. It is asked when the grace of a job with an
+   * unknown class has ended. It must not reject, or take long.
+   */
+  hasWorkerFor?(job: QueuedJob): Promise<boolean>;
   /** These four answer the methods of `JobDelivery`. The first feature that has the hook is called. */
   onProgress?(delivery: HeldDelivery, value: unknown): Promise<void> | undefined;
   onLog?(delivery: HeldDelivery, line: string): void;
@@ -262,7 +267,7 @@ export type Verdict =
   /** The job asked to run later. Spends no attempt, and the job then goes before the others in its queue. */
   | ({ readonly action: 'defer' } & Redelivery)
   /** The deployed version cannot rebuild the job, so it waits for a deploy. Spends no attempt. */
-  | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
+  | ({ readonly action: 'postpone'; readonly graceRounds: number; readonly ranksLast?: boolean } & Redelivery)
   /** As if the job had never been delivered. */
   | ({ readonly action: 'requeue' } & Redelivery)
   /** The job waits in the state store, which pushes it again. It is acked, but has not ended. With `isInterrupted`, no step asked to wait. */
@@ -288,7 +293,7 @@ interface Redelivery {
   readonly isResent?: true;
   /** The job has not run and cannot loop quickly, so it does not count towards a rate. */
   readonly refundsStart?: true;
-  /** The requeue is part of normal operation, so it is logged at the debug level. */
+  /** It is part of normal operation, or has just been logged for a similar job. So it is logged at the debug level. */
   readonly isRoutine?: boolean;
 }
 

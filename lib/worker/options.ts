@@ -2,6 +2,7 @@ import type { FailureCause, QueueTelemetry } from '../contract/index.js';
 import type { JobEventFields, MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobDefinition, JobRegistry, ProviderRef } from '../jobs/index.js';
 import { DEFAULT_CONNECTION, type Feature, type HeldDelivery, type QueueConnection } from '../queue/index.js';
+import type { Postponements } from './delivery/postponements.js';
 import type { ChildPool } from './isolation/child-pool.js';
 import type { WorkerLog, WorkerLogger } from './report/log.js';
 
@@ -52,6 +53,7 @@ export interface WorkerContext {
   readonly reporter: {
     failedUndelivered(job: UndeliveredJob, error: Error, cause: FailureCause): Promise<void>;
   };
+  readonly postponements: Postponements;
   /** Aborts when the worker stops fetching. */
   readonly stopping: AbortSignal;
   /** Aborts when the worker has stopped. */

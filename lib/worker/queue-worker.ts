@@ -15,6 +15,7 @@ import { Chunks } from './chunks/chunks.js';
 import { warnOfChunksUnderRates } from './chunks/rate-warning.js';
 import { RunAlone } from './crashes/run-alone.js';
 import { Delivery, type DeliveryContext } from './delivery/delivery.js';
+import { Postponements } from './delivery/postponements.js';
 import { SettlementSender } from './delivery/settlement.js';
 import type { RequeueOptions } from './delivery/verdict.js';
 import { Watchdog } from './delivery/watchdog.js';
@@ -116,11 +117,13 @@ export class QueueWorker {
       fetching: () => this.#fetchLoop,
     });
     const reporter = new Reporter(dependencies, options.name, log);
+    const postponements = new Postponements(backend, options);
     const worker: WorkerContext = {
       options,
       registry,
       log,
       reporter,
+      postponements,
       stopping: this.#stopping.signal,
       stopped: this.#stopped.signal,
       isShuttingDown: () => this.#shutdownTimer !== undefined,
@@ -136,6 +139,7 @@ export class QueueWorker {
       having: byHook(features),
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
       reporter,
+      postponements,
       sender: new SettlementSender(connection, log, options.name),
       watchdog: this.#watchdog,
       slots: this.#slots,
@@ -310,7 +314,7 @@ export class QueueWorker {
 
   async #fetchAndDrain(): Promise<WorkerResult> {
     const { connection, options, features } = this.#context;
-    const limits = new RunLimits(options);
+    const limits = new RunLimits(options, this.#context.postponements);
     const isolated = IsolatedJobs.of(this.#context, this.#stopped.signal, {
       waiting: () => waiting.all(),
       expire: () => waiting.expire(),
@@ -371,6 +375,7 @@ export class QueueWorker {
     const delivery = new Delivery(this.#context, job, reservedAt);
     delivery.onFree = onFree;
     this.#received += 1;
+    if (delivery.definition !== null) this.#context.postponements.received(job);
     this.#watchdog.watch(delivery);
     return delivery;
   }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { JobReconstructionException, type NewJob } from '../../lib/contract/index.js';
+import { CLOCK, JobReconstructionException, type NewJob } from '../../lib/contract/index.js';
 import {
   JobDeferred,
   JobFailedPermanently,
@@ -8,6 +8,7 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { Job, jobDefinition } from '../../lib/jobs/index.js';
+import type { QueueWorker } from '../../lib/worker/index.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
@@ -16,52 +17,131 @@ const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, J
 /** A memory backend whose time is moved by hand. */
 function fixtureWithClock() {
   const clock = { ms: Date.now() };
-  const backend = new ScriptedBackend(90, { now: () => clock.ms });
+  const now = () => clock.ms;
+  const backend = Object.assign(new ScriptedBackend(90, { now }), { [CLOCK]: now });
+  const fixture = new WorkerFixture(backend, []);
+  const pass = (seconds: number) => (clock.ms += seconds * 1_000);
   return {
-    fixture: new WorkerFixture(backend, []),
-    pass: (seconds: number) => (clock.ms += seconds * 1_000),
+    fixture,
+    pass,
+    /** Delivers the only job whenever it is due, until it fails. Returns each postponement, and the seconds to the failure. */
+    async untilFailed(nextWorker: (delivery: number) => QueueWorker) {
+      const start = clock.ms;
+      const postponements: { at: number; delaySeconds: number; rounds: number }[] = [];
+      while (clock.ms - start < 3_600_000) {
+        expect(await nextWorker(postponements.length).processNext(0.001)).toBe(true);
+        const at = (clock.ms - start) / 1_000;
+        const { operation, settlement } = backend.settlements.at(-1);
+        if (operation === 'fail') return { postponements, seconds: at };
+        const { delaySeconds, changes } = settlement;
+        postponements.push({ at, delaySeconds, rounds: changes.graceRounds });
+        pass(delaySeconds + 0.001);
+      }
+      throw new Error('The job has not failed within an hour.');
+    },
   };
 }
 
-test('a job that the deployed version does not know is redelivered after 30 s without spending an attempt, reported as deferred', async () => {
+test('a job that the deployed version does not know is redelivered within a second without spending an attempt, reported as deferred', async () => {
   const { fixture, pass } = fixtureWithClock();
   await fixture.push('a');
   const worker = fixture.worker({}, OUTCOMES);
   await worker.processNext(0.001);
   expect(fixture.backend.settlements).toMatchObject([
-    { operation: 'release', settlement: { delaySeconds: 30, changes: { graceRounds: 1 } } },
+    { operation: 'release', settlement: { changes: { graceRounds: 1 } } },
   ]);
   expect(fixture.backend.settlements[0]?.settlement).not.toHaveProperty('changes.attempts');
   expect(fixture.eventNames).toEqual(['JobStarted', 'JobDeferred']);
-  expect(fixture.events[1]).toMatchObject({
-    delaySeconds: 30,
-    attempts: 1,
-    error: expect.any(JobReconstructionException),
-  });
+  expect(fixture.events[1]).toMatchObject({ attempts: 1, error: expect.any(JobReconstructionException) });
   expect(fixture.logged('job.not-rebuilt')).toMatchObject([{ level: 'warn', graceRounds: 1 }]);
-  pass(29);
+  pass(0.4);
   expect(await worker.processNext(0.001)).toBe(false);
-  pass(1);
+  pass(0.6);
   expect(await worker.processNext(0.001)).toBe(true);
   expect(fixture.events.at(-1)).toMatchObject({ attempts: 1 });
 });
 
-test.each([
-  [600, 20],
-  [31, 2],
-  [30, 1],
-  [0.5, 1],
-  [0, 0],
-])('a grace of %d s is %i rounds, then it is the failure of the job', async (schemaGraceSeconds, rounds) => {
-  const { fixture, pass } = fixtureWithClock();
+test.each([600, 100, 31, 30, 3, 0.2, 0])(
+  'a grace of %d s counts from the first postponement, and then the job fails',
+  async (schemaGraceSeconds) => {
+    const { fixture, pass, untilFailed } = fixtureWithClock();
+    await fixture.push('a');
+    pass(3_600);
+    const worker = fixture.worker({ schemaGraceSeconds }, [JobFailedPermanently]);
+    const { seconds } = await untilFailed(() => worker);
+    expect(seconds).toBeGreaterThanOrEqual(schemaGraceSeconds);
+    expect(seconds).toBeLessThan(schemaGraceSeconds * 1.05 + 1.1);
+    expect(fixture.events).toMatchObject([{ cause: 'unknown-class', attempts: 1 }]);
+  },
+);
+
+test('the delay grows with the wait, up to 30 s', async () => {
+  const { fixture, untilFailed } = fixtureWithClock();
   await fixture.push('a');
-  const worker = fixture.worker({ schemaGraceSeconds }, [JobDeferred, JobFailedPermanently]);
-  while (await worker.processNext(0.001)) pass(30);
-  expect(fixture.eventNames).toEqual([
-    ...Array.from({ length: rounds }, () => 'JobDeferred'),
-    'JobFailedPermanently',
-  ]);
-  expect(fixture.events.at(-1)).toMatchObject({ cause: 'unknown-class', attempts: 1 });
+  const worker = fixture.worker({ schemaGraceSeconds: 900 });
+  const { postponements } = await untilFailed(() => worker);
+  for (const { at, delaySeconds } of postponements) {
+    expect(delaySeconds).toBeLessThanOrEqual(Math.min(30, Math.max(1, at / 10)));
+    expect(delaySeconds).toBeGreaterThanOrEqual(Math.min(15, Math.max(0.5, at / 50)));
+  }
+});
+
+test.each([
+  ['one worker', 1],
+  ['ten workers in turn', 10],
+  ['workers that restart after each job', Infinity],
+])('with %s, the stored rounds never overstate the wait, and the grace ends', async (_, count) => {
+  const { fixture, untilFailed } = fixtureWithClock();
+  await fixture.push('a');
+  const workers: QueueWorker[] = [];
+  const { postponements, seconds } = await untilFailed((n) => (workers[n % count] ??= fixture.worker()));
+  // A worker of 0.5.0 fails the job if it finds 20 rounds.
+  for (const { at, delaySeconds, rounds } of postponements)
+    expect(rounds).toBeLessThanOrEqual(Math.max(1, (at + delaySeconds) / 30 + 0.5));
+  expect(seconds).toBeGreaterThanOrEqual(590);
+  expect(seconds).toBeLessThan(900);
+});
+
+test('a grace of one round is not stored before it has passed', async () => {
+  const { fixture, untilFailed } = fixtureWithClock();
+  await fixture.push('a');
+  const worker = fixture.worker({ schemaGraceSeconds: 30 });
+  const { postponements } = await untilFailed(() => worker);
+  expect(new Set(postponements.map(({ rounds }) => rounds))).toEqual(new Set([0]));
+});
+
+test('the time in which no worker fetches a due job does not use up its grace', async () => {
+  const { fixture, pass, untilFailed } = fixtureWithClock();
+  await fixture.push('a');
+  const worker = fixture.worker();
+  await worker.processNext(0.001);
+  pass(590);
+  expect((await untilFailed(() => worker)).seconds).toBeGreaterThan(500);
+});
+
+test.each([3, 600])("an operator's retry gets a new grace of %d s", async (schemaGraceSeconds) => {
+  const { fixture, untilFailed } = fixtureWithClock();
+  const id = await fixture.push('a');
+  const workers = [fixture.worker({ schemaGraceSeconds }), fixture.worker({ schemaGraceSeconds })];
+  const next = (n: number) => workers[schemaGraceSeconds > 30 ? n % 2 : 0];
+  await untilFailed(next);
+  await fixture.backend.inner.retryFailed(id);
+  expect((await untilFailed(next)).seconds).toBeGreaterThanOrEqual(schemaGraceSeconds);
+});
+
+test('a class is logged once a minute, however many of its jobs are postponed', async () => {
+  const { fixture, pass } = fixtureWithClock();
+  for (const label of 'abcde') await fixture.push(label);
+  const worker = fixture.worker();
+  const loud = () =>
+    [...fixture.logged('job.not-rebuilt'), ...fixture.logged('job.deferred')].filter(
+      ({ level }) => level !== 'debug',
+    );
+  for (let second = 0; second < 90; second += 1) {
+    while (await worker.processNext(0.001));
+    pass(1);
+  }
+  expect(loud().map(({ level }) => level)).toEqual(['warn', 'warn', 'log', 'log']);
 });
 
 test('after its grace a job has the attempts of its max attempts', async () => {

@@ -35,7 +35,7 @@ import {
   type PushOptions,
   type QueueConnection,
 } from '../../queue/index.js';
-import { GRACE_ROUND_SECONDS } from '../../worker/delivery/verdict.js';
+import { postponementSeconds } from '../../worker/delivery/postponements.js';
 import { jobOfArgs, parseColumn } from './row-arguments.js';
 
 const MAX_NAME_LENGTH = 255;
@@ -81,7 +81,7 @@ export function convertRow(row: InboxRow, transaction: unknown, rules: Conversio
       action: 'postpone',
       error,
       graceFrom,
-      retryInMs: Math.min(graceLeftMs, GRACE_ROUND_SECONDS * 1_000),
+      retryInMs: Math.min(graceLeftMs, Math.ceil(postponementSeconds((row.now - graceFrom) / 1_000) * 1_000)),
     };
   }
 }

@@ -9,6 +9,7 @@ import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import { type Activity, activityOf, type ActivityRecord, mergedActivity, periodsSince } from './activity.js';
 import { sumOfBreakdowns } from './breakdown.js';
+import { FleetClasses } from './fleet-classes.js';
 import {
   type ErrorSample,
   HOUR_MS,
@@ -117,10 +118,14 @@ export class Monitoring implements WorkerFeature {
   }
 
   inWorker(worker: WorkerContext): Feature {
-    const { settings } = this.#connection;
-    if (!settings.monitoring) return {};
-    const appVersion = settings.appVersion ?? packageVersion();
+    const { settings, hasStateStore } = this.#connection;
+    if (!hasStateStore) return {};
     const id = randomText(6, 'hex');
+    // Other workers may report although this one does not.
+    const classes = new FleetClasses(id, worker.options, async () => (await this.fleet()).workers);
+    const hasWorkerFor = classes.hasWorkerFor.bind(classes);
+    if (!settings.monitoring) return { hasWorkerFor };
+    const appVersion = settings.appVersion ?? packageVersion();
     const recorder = new Recorder(
       this.#connection,
       { hours: this.#hours, recent: this.#recent, activity: this.#activity },
@@ -154,6 +159,7 @@ export class Monitoring implements WorkerFeature {
       mergeAt = performance.now() + MINUTE_MS * (0.8 + Math.random() * 0.15);
     };
     return {
+      hasWorkerFor,
       afterRun: (delivery, verdict) => recorder.measure(delivery, verdict),
       afterSettle: (delivery, verdict) => recorder.count(delivery, verdict),
       async periodicTask() {

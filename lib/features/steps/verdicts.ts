@@ -7,7 +7,6 @@ import {
   StepFailedException,
 } from '../../contract/index.js';
 import { DeliveryData, type Verdict } from '../../queue/index.js';
-import { postponement } from '../../worker/delivery/verdict.js';
 import { type Claim, isUndoing } from '../tracking/index.js';
 import type { Journal } from './journal.js';
 import type { RunView, Waits } from './run-record.js';
@@ -158,9 +157,8 @@ export function withoutSteps(session: Session): Verdict {
     'unknown-class',
     `Job ${delivery.job.class} has begun its steps, but its class no longer has \`steps: true\`. Deploy a version that has it.`,
   );
-  const { capabilities } = parts.steps.tracker.connection.backend;
-  const verdict = postponement(delivery.job, error, capabilities, parts.worker.options.schemaGraceSeconds);
-  return verdict && !session.isUndoing ? verdict : { action: 'fail', cause: 'unknown-class', error };
+  const verdict = session.isUndoing ? null : parts.worker.postponements.withinGrace(delivery.job, error);
+  return verdict ?? { action: 'fail', cause: 'unknown-class', error };
 }
 
 export function logOwed({ parts, delivery }: Session, { name, error }: StoredStep): void {

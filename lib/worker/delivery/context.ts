@@ -2,6 +2,7 @@ import type { byHook, Feature, TelemetryGuard, Verdict } from '../../queue/index
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import type { WorkerLog } from '../report/log.js';
 import type { Reporter } from '../report/reporter.js';
+import type { Postponements } from './postponements.js';
 import type { SettlementSender } from './settlement.js';
 
 /** What the deliveries of one worker share. */
@@ -12,6 +13,7 @@ export interface SharedContext<Delivery> extends Omit<WorkerDependencies, 'telem
   readonly telemetry: TelemetryGuard;
   readonly log: WorkerLog;
   readonly reporter: Reporter;
+  readonly postponements: Postponements;
   readonly sender: SettlementSender;
   readonly watchdog: { watch(delivery: Delivery): void; checkLag(delivery: Delivery): void };
   readonly slots: {

@@ -214,6 +214,7 @@ export class Delivery implements HeldDelivery {
     this.#assertMayStart();
     const instance = rebuild(this.definition, this.job);
     this.instance = instance;
+    this.#context.postponements.rebuilt();
     if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
     const around = this.aroundHandler;
     if (around !== undefined)
@@ -263,11 +264,12 @@ export class Delivery implements HeldDelivery {
   }
 
   verdictOn(error: unknown): Verdict | Promise<Verdict> {
-    const { connection, options } = this.#context;
+    const { connection, postponements } = this.#context;
     return verdictOnError(this, error, {
       interruption: this.timeout === null ? this.#abort.interruption : null,
       capabilities: connection.backend.capabilities,
-      schemaGraceSeconds: options.schemaGraceSeconds,
+      postponements,
+      hasWorkerFor: (job) => this.#feature('hasWorkerFor')?.hasWorkerFor?.(job),
       onForcedStop: (listener) => (this.isForcedToStop ? listener() : (this.#abort.onStop = listener)),
     });
   }

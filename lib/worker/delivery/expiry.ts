@@ -62,7 +62,8 @@ export function keepingExpiry(
       MOST_MARKS,
     );
     const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
-    return { ...release, changes: { graceRounds: rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0) } };
+    const graceRounds = rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0);
+    return { ...release, changes: { ...changes, graceRounds } };
   }
   if (!canResend(delivery, capabilities, delaySeconds)) return release;
   const copy = copyOf(job, delaySeconds, { ...body, dueAt: (body.dueAt ?? 0) + fillMs });

@@ -6,21 +6,21 @@ import {
   JobReconstructionException,
   MAX_DELAY_SECONDS,
   type QueuedJob,
-  UNSTARTED_MARK,
 } from '../../contract/index.js';
 import { setDeadline } from '../../internal/deadline.js';
 import { type AsyncBackoff, type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
+import type { Postponements } from './postponements.js';
 
-/** How long a job that cannot be rebuilt waits before another worker, perhaps one with newer code, gets it. */
-export const GRACE_ROUND_SECONDS = 30;
 /** How long a worker waits for an async backoff function. */
 const BACKOFF_WAIT_SECONDS = 10;
 
 interface Circumstances {
   readonly interruption: 'forced-stop' | 'lease-lost' | null;
   readonly capabilities: Capabilities;
-  readonly schemaGraceSeconds: number;
+  readonly postponements: Postponements;
+  /** See `Feature.hasWorkerFor`. */
+  readonly hasWorkerFor: (job: QueuedJob) => Promise<boolean> | undefined;
   readonly onForcedStop: OnForcedStop;
 }
 
@@ -56,45 +56,59 @@ export function wasRequeued({ header, attempts, deferrals }: QueuedJob): boolean
   return header.serial > 2 * (attempts + deferrals);
 }
 
-/** The retry policy: decides what happens to a job that threw. It does no I/O, and waits only for an async backoff. */
+/** The retry policy: decides what happens to a job that threw. It waits only for an async backoff, and for `hasWorkerFor`. */
 export function verdictOnError(
-  { job, definition, instance, maxAttempts }: HeldDelivery,
+  delivery: HeldDelivery,
   error: unknown,
-  { interruption, capabilities, schemaGraceSeconds, onForcedStop }: Circumstances,
+  circumstances: Circumstances,
 ): Verdict | Promise<Verdict> {
-  const longest = capabilities.maxReleaseDelaySeconds;
+  const { interruption, capabilities } = circumstances;
   if (error instanceof FailJobException) return fail(error, 'fatal');
   if (error instanceof DeferJobException) {
-    return { action: 'defer', error, ...checkedDelay(error.seconds, longest, 'DeferJobException') };
+    const delay = checkedDelay(error.seconds, capabilities.maxReleaseDelaySeconds, 'DeferJobException');
+    return { action: 'defer', error, ...delay };
   }
   // The worker asked the handler to end, so the error says nothing about the job.
   if (interruption === 'forced-stop') return requeue(error);
   // As after a crash, the attempt is spent and the crash limit decides whether the job runs again.
   if (interruption === 'lease-lost') return { action: 'retry', error, delaySeconds: 0 };
-
-  const notRebuilt = instance === null && error instanceof JobReconstructionException ? error.reason : null;
-  const postponed = notRebuilt && postponement(job, error, capabilities, schemaGraceSeconds);
-  if (postponed) return postponed;
-  if (job.attempts >= maxAttempts)
-    return fail(error, notRebuilt === 'unknown-class' ? notRebuilt : 'exhausted');
-  const failed = { attempt: job.attempts, error, job: instance };
-  const delay = delayAfter(job.body.backoff ?? definition?.backoff ?? 0, failed, longest, onForcedStop);
-  if (delay instanceof Promise) return delay.then((awaited) => ({ action: 'retry', error, ...awaited }));
-  return { action: 'retry', error, ...delay };
+  return delivery.instance === null && error instanceof JobReconstructionException
+    ? verdictOnNotRebuilt(delivery, error, circumstances)
+    : failedAttempt(delivery, error, 'exhausted', circumstances);
 }
 
-/** Old and new code run together during a deploy, so a job that one cannot run waits for the other. Returns null after its grace. */
-export function postponement(
-  { header }: HeldDelivery['job'],
+function verdictOnNotRebuilt(
+  delivery: HeldDelivery,
+  error: JobReconstructionException,
+  circumstances: Circumstances,
+): Verdict | Promise<Verdict> {
+  const { job, definition, maxAttempts } = delivery;
+  const { postponements, hasWorkerFor } = circumstances;
+  const postponed = postponements.withinGrace(job, error);
+  if (postponed !== null) return postponed;
+  const giveUp = (): Verdict | Promise<Verdict> => {
+    if (job.attempts >= maxAttempts) postponements.forget(job);
+    const cause = error.reason === 'unknown-class' ? error.reason : 'exhausted';
+    return failedAttempt(delivery, error, cause, circumstances);
+  };
+  // Workers report only the names of their classes, and not their arguments.
+  const asking = definition === null ? hasWorkerFor(job) : undefined;
+  return asking?.then((has) => (has && postponements.beyondGrace(job, error)) || giveUp()) ?? giveUp();
+}
+
+/** `cause` is that of a permanent failure, if this was the last attempt. */
+function failedAttempt(
+  { job, definition, instance, maxAttempts }: HeldDelivery,
   error: unknown,
-  { freeDeferral, maxReleaseDelaySeconds }: Capabilities,
-  graceSeconds: number,
-): Verdict | null {
-  // If the backend counts every delivery as an attempt, it does not store the rounds.
-  const rounds = freeDeferral ? header.graceRounds % UNSTARTED_MARK : header.attempts;
-  if (rounds >= Math.ceil(graceSeconds / GRACE_ROUND_SECONDS)) return null;
-  const delaySeconds = Math.min(GRACE_ROUND_SECONDS, maxReleaseDelaySeconds);
-  return { action: 'postpone', error, delaySeconds, graceRounds: rounds + 1 };
+  cause: FailureCause,
+  { capabilities, onForcedStop }: Circumstances,
+): Verdict | Promise<Verdict> {
+  if (job.attempts >= maxAttempts) return fail(error, cause);
+  const failed = { attempt: job.attempts, error, job: instance };
+  const backoff = job.body.backoff ?? definition?.backoff ?? 0;
+  const delay = delayAfter(backoff, failed, capabilities.maxReleaseDelaySeconds, onForcedStop);
+  if (delay instanceof Promise) return delay.then((awaited) => ({ action: 'retry', error, ...awaited }));
+  return { action: 'retry', error, ...delay };
 }
 
 /** Returns the delay before a retry. Never throws: if the backoff throws or gives no usable number, the delay is 0. */

@@ -7,9 +7,11 @@ const LONG_POLL_MARGIN_MS = 5_000;
 export class RunLimits {
   readonly #options: WorkerOptions;
   readonly #endsAt: number;
+  readonly #postponements: { readonly pollMs: number };
   #taken = 0;
 
-  constructor(options: WorkerOptions) {
+  constructor(options: WorkerOptions, postponements: { readonly pollMs: number }) {
+    this.#postponements = postponements;
     this.#options = options;
     this.#endsAt = performance.now() + options.maxTimeSeconds * 1_000;
   }
@@ -26,7 +28,8 @@ export class RunLimits {
 
   /** How long the next poll may wait. */
   get pollMs(): number {
-    return Math.min(this.#options.pollTimeoutSeconds * 1_000, this.#endsAt - performance.now());
+    const timeoutMs = Math.min(this.#options.pollTimeoutSeconds * 1_000, this.#postponements.pollMs);
+    return Math.min(timeoutMs, this.#endsAt - performance.now());
   }
 
   /** How long a poll may wait that a stop cannot cancel. */

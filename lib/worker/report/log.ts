@@ -47,6 +47,7 @@ const BEFORE_DELAY: Partial<Record<JobLogEvent, string>> = {
   'job.threw': ' in',
   'job.released': ' in',
   'job.deferred': ' for',
+  'job.not-rebuilt': ', so it is postponed for',
   'job.step-threw': ', which will be retried in',
 };
 

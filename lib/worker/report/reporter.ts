@@ -97,8 +97,9 @@ export class Reporter {
       const args = redactArguments(definition, job.args);
       this.#log.job('error', 'job.failed', job, durationMs, { cause: verdict.cause, error, stack, args });
     } else if (verdict.action === 'postpone') {
-      const { delaySeconds, graceRounds } = verdict;
-      this.#log.job('warn', 'job.not-rebuilt', job, durationMs, { delaySeconds, graceRounds, error });
+      const { delaySeconds, graceRounds, isRoutine } = verdict;
+      const level = isRoutine ? 'debug' : 'warn';
+      this.#log.job(level, 'job.not-rebuilt', job, durationMs, { delaySeconds, graceRounds, error });
     } else {
       const { delaySeconds } = verdict;
       this.#log.job('warn', 'job.threw', job, durationMs, { delaySeconds, error, stack });

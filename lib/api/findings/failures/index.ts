@@ -1,19 +1,22 @@
 // Finds failing jobs. The breakdowns say where they are concentrated and since when, and the stored jobs whether it still matters.
-import { problem } from '../../../contract/findings.js';
-import { DAY_MS, withoutNumbers } from '../../../features/monitoring/index.js';
+import { problem, warning } from '../../../contract/findings.js';
+import { DAY_MS, mayRun, withoutNumbers, type WorkerInfo } from '../../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../../features/outbox/index.js';
 import { truncateText } from '../../../queue/truncate.js';
-import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT } from '../../inspect/index.js';
+import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT, workersOf } from '../../inspect/index.js';
 import { aboutJobs, type HealthFinding, type Scope } from '../finding.js';
 import { type Observed, ONGOING_MS, worstOf } from './observed.js';
 import { countedFailures, storedFailures } from './permanent.js';
 import { countedRetries, deferrals, storedRetries } from './retries.js';
 
 const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
+const OWN_QUEUES =
+  'If services with different classes share this queue, give each service a queue of its own';
 
 export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
   const { connection } = scope;
-  const histories = (await scope.fleet()) ? await scope.lastHour() : [];
+  const fleet = await scope.fleet();
+  const histories = fleet ? await scope.lastHour() : [];
   const activity = await scope.activity();
   const findings: (HealthFinding | null)[] = [];
   for (const [queue, counts] of await scope.counts()) {
@@ -37,7 +40,7 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
     const retries = worstOf([await countedRetries(seen), storedRetries(seen)]);
     const isOneIncident = errorKindOf(failures) === errorKindOf(retries);
     findings.push(
-      unknownClass(seen, jobs.find(isPostponed)),
+      unknownClass(seen, jobs.find(isPostponed), fleet?.workers ?? []),
       ...(isOneIncident ? [worstOf([failures, retries])] : [failures, retries]),
       deferrals(seen),
     );
@@ -51,6 +54,7 @@ const isPostponed = (job: JobSummary): boolean => isRetrying(job) && job.error?.
 function unknownClass(
   { connection, queue, counts, errors }: Observed,
   stored: JobSummary | undefined,
+  fleet: readonly WorkerInfo[],
 ): HealthFinding | null {
   const reported = errors.find(
     ({ error, at }) =>
@@ -58,9 +62,21 @@ function unknownClass(
   );
   const job = stored ?? reported;
   if (!job) return null;
-  const message = `has jobs named ${truncateText(job.name ?? '(malformed)', 120)}, whose class its workers lack or cannot rebuild`;
-  return {
-    ...problem(`queue ${queue}`, message, DEPLOY),
-    ...aboutJobs(connection, 'unknown-class', queue, 'retrying'),
-  };
+  const name = job.name ?? '(malformed)';
+  const workers = workersOf(queue, fleet);
+  const having = workers.filter((worker) => mayRun(worker, queue, name)).length;
+  const jobs = `has jobs named ${truncateText(name, 120)}`;
+  const finding =
+    having > 0 && having < workers.length
+      ? warning(
+          `queue ${queue}`,
+          `${jobs}, and its workers have different classes: that class is missing in ${workers.length - having} of ${workers.length}, which postpone those jobs`,
+          `finish or roll back the deploy, if there is one. ${OWN_QUEUES}`,
+        )
+      : problem(
+          `queue ${queue}`,
+          `${jobs}, whose class its workers lack or cannot rebuild`,
+          `${DEPLOY}. ${OWN_QUEUES}`,
+        );
+  return { ...finding, ...aboutJobs(connection, 'unknown-class', queue, 'retrying') };
 }

@@ -1,0 +1,195 @@
+// Old and new code run together during a deploy, so a job that one worker cannot rebuild waits for another (ADR 0013).
+import { nowOn, type QueueBackend, type QueuedJob, UNSTARTED_MARK } from '../../contract/index.js';
+import type { Verdict } from '../../queue/index.js';
+
+/** The longest delay. It is also the unit of `graceRounds`, which every release reads as the time that a job has waited. */
+const ROUND_SECONDS = 30;
+/** A worker that has the class finds the job only while it is due, so the delay stays small compared with the wait so far. */
+const SHARE_OF_WAIT = 0.05;
+/** How long a job waits at most while a live worker has its class. */
+const LONGEST_GRACE_SECONDS = 24 * 3_600;
+
+/** See `#pace()`. */
+const SPACING_MS = 50;
+const BUSY_MS = 5_000;
+
+const EAGER_POLLS = { shortestMs: 10, ofElapsed: 1 / 20 };
+
+const MAX_REMEMBERED = 20_000;
+const REMEMBERED_MS = 600_000;
+/** The transitions of about 40 deliveries. */
+const MANY_TRANSITIONS = 80;
+
+const LOG_INTERVAL_MS = 60_000;
+const MAX_LOGGED_NAMES = 20;
+
+interface Pace {
+  readonly delaySeconds: number;
+  readonly ranksLast: boolean;
+}
+
+const WHOLE_ROUND: Pace = { delaySeconds: ROUND_SECONDS, ranksLast: false };
+
+/** What a worker remembers of its last delivery of a job that it could not rebuild. */
+interface Seen {
+  readonly at: number;
+  readonly serial: number;
+  /** The rounds with which it left the job. */
+  readonly rounds: number;
+  readonly waitedSeconds: number;
+  readonly delaySeconds: number;
+}
+
+/** Returns the delay, in seconds, of a job that has waited so long for a worker that can rebuild it. */
+export function postponementSeconds(waitedSeconds: number): number {
+  return Math.min(Math.max(1, waitedSeconds * SHARE_OF_WAIT), ROUND_SECONDS);
+}
+
+/**
+ * Decides for one worker how long the jobs that it cannot rebuild are postponed, and when their grace ends.
+ *
+ * A job's header holds its wait in whole rounds, and the worker remembers the rest. So forgetting a job only makes its grace
+ * longer, and never shorter.
+ */
+export class Postponements {
+  readonly #backend: QueueBackend;
+  readonly #options: { readonly schemaGraceSeconds: number };
+  /** By job id, least recently seen first. */
+  readonly #seen = new Map<string, Seen>();
+  #tookOverAt = -Infinity;
+  #hasRebuilt = false;
+  #busyUntil = 0;
+  /** When the last of the spaced jobs is due. */
+  #spacedUntil = 0;
+  readonly #loggedNames = new Set<string>();
+  #logsAgainAt = 0;
+
+  constructor(backend: QueueBackend, options: { readonly schemaGraceSeconds: number }) {
+    this.#backend = backend;
+    this.#options = options;
+  }
+
+  /**
+   * How long the next poll may wait. A SQL server does not announce a job that becomes due, so it goes to whoever polls first.
+   * After this worker has got a job that another one postponed, it polls more often for a while, to be the first for the rest.
+   */
+  get pollMs(): number {
+    const { shortestMs, ofElapsed } = EAGER_POLLS;
+    return Math.max(shortestMs, (performance.now() - this.#tookOverAt) * ofElapsed);
+  }
+
+  /** Call when the worker has received a job whose class it has. */
+  received({ header }: QueuedJob): void {
+    if (header.graceRounds % UNSTARTED_MARK > 0) this.#tookOverAt = performance.now();
+  }
+
+  /** Call when the worker could rebuild a job. */
+  rebuilt(): void {
+    this.#hasRebuilt = true;
+  }
+
+  /** Returns null after the job's grace. */
+  withinGrace(job: QueuedJob, error: unknown): Verdict | null {
+    return this.#postpone(job, error, this.#options.schemaGraceSeconds);
+  }
+
+  /** For a job whose grace has ended, but whose class another worker has. Returns null after a day. */
+  beyondGrace(job: QueuedJob, error: unknown): Verdict | null {
+    return this.#postpone(job, error, LONGEST_GRACE_SECONDS);
+  }
+
+  /** Call when a job has failed permanently, so that an operator's retry gets a new grace. */
+  forget({ id }: QueuedJob): void {
+    this.#seen.delete(id);
+  }
+
+  #postpone(job: QueuedJob, error: unknown, graceSeconds: number): Verdict | null {
+    const { capabilities } = this.#backend;
+    const now = nowOn(this.#backend);
+    const { serial, attempts, graceRounds } = job.header;
+    // A backend that counts every delivery as an attempt does not store the rounds.
+    const rounds = capabilities.freeDeferral ? graceRounds % UNSTARTED_MARK : attempts;
+    const seen = this.#recall(job, rounds, now);
+    // A single round may only be the mark of a postponed job.
+    const storedSeconds = rounds > 1 || !capabilities.freeDeferral ? rounds * ROUND_SECONDS : 0;
+    const waitedSeconds = Math.max(storedSeconds, seen === null ? 0 : waitedSince(seen, serial, now));
+    if (waitedSeconds >= graceSeconds) {
+      this.#remember(job, { at: now, serial, rounds, waitedSeconds, delaySeconds: 0 });
+      return null;
+    }
+
+    const isWholeRound = !capabilities.freeDeferral || (seen === null && this.#cannotFollow(job));
+    const pace = isWholeRound ? WHOLE_ROUND : this.#pace(waitedSeconds, now);
+    const delaySeconds = Math.min(pace.delaySeconds, capabilities.maxReleaseDelaySeconds);
+    const nextRounds = isWholeRound ? rounds + 1 : Math.max(rounds, this.#roundsOf(waitedSeconds));
+    this.#remember(job, { at: now, serial, rounds: nextRounds, waitedSeconds, delaySeconds });
+    return {
+      action: 'postpone',
+      error,
+      delaySeconds,
+      graceRounds: nextRounds,
+      // The jobs of a group keep their order, and other groups get their turns anyway.
+      ranksLast: pace.ranksLast && job.body.group === undefined,
+      refundsStart: true,
+      isRoutine: !this.#mayLog(job.class, now),
+    };
+  }
+
+  #recall({ id, header }: QueuedJob, rounds: number, now: number): Seen | null {
+    for (const [each, { at }] of this.#seen) {
+      if (now - at < REMEMBERED_MS) break;
+      this.#seen.delete(each);
+    }
+    const seen = this.#seen.get(id);
+    this.#seen.delete(id);
+    // An operator's retry resets the rounds, and the next message of a job with steps starts a new serial.
+    return seen && header.serial >= seen.serial && rounds >= seen.rounds ? seen : null;
+  }
+
+  #remember({ id }: QueuedJob, seen: Seen): void {
+    if (this.#backend.capabilities.freeDeferral && this.#seen.size < MAX_REMEMBERED) this.#seen.set(id, seen);
+  }
+
+  /** If the memory is full, or workers keep restarting, each delivery looks like the first. Only whole rounds end the grace then. */
+  #cannotFollow({ header: { serial, attempts, deferrals } }: QueuedJob): boolean {
+    return this.#seen.size >= MAX_REMEMBERED || serial > 2 * (attempts + deferrals) + MANY_TRANSITIONS;
+  }
+
+  /** One round marks the job as postponed in lists. It is left out if a worker of 0.5.0 would read it as the whole grace. */
+  #roundsOf(waitedSeconds: number): number {
+    const mark = this.#options.schemaGraceSeconds > ROUND_SECONDS ? 1 : 0;
+    return Math.max(Math.floor(waitedSeconds / ROUND_SECONDS), mark);
+  }
+
+  /**
+   * A postponed job comes back at the head of its queue, where many of them could take all of this worker's time. So they rank
+   * last. But that could strand them behind a backlog that never ends. A worker that is running other jobs therefore leaves
+   * them their place, and spaces them out instead.
+   */
+  #pace(waitedSeconds: number, now: number): Pace {
+    // The jitter spreads a backlog, so that a worker with the class finds a due job whenever it has a free slot.
+    const jitteredMs = Math.ceil(postponementSeconds(waitedSeconds) * 1_000 * (1 - Math.random() / 2));
+    if (this.#hasRebuilt) this.#busyUntil = now + BUSY_MS;
+    this.#hasRebuilt = false;
+    if (now >= this.#busyUntil) return { delaySeconds: jitteredMs / 1_000, ranksLast: true };
+    const spacedMs = Math.min(Math.max(this.#spacedUntil - now, 0) + SPACING_MS, ROUND_SECONDS * 1_000);
+    this.#spacedUntil = now + spacedMs;
+    return { delaySeconds: Math.max(jitteredMs, spacedMs) / 1_000, ranksLast: false };
+  }
+
+  #mayLog(name: string, now: number): boolean {
+    if (now >= this.#logsAgainAt) {
+      this.#loggedNames.clear();
+      this.#logsAgainAt = now + LOG_INTERVAL_MS;
+    }
+    if (this.#loggedNames.has(name) || this.#loggedNames.size >= MAX_LOGGED_NAMES) return false;
+    this.#loggedNames.add(name);
+    return true;
+  }
+}
+
+/** A job that lay in a paused or crowded queue had no chance to meet another worker, so a transition counts a round at most. */
+function waitedSince(seen: Seen, serial: number, now: number): number {
+  const passedSeconds = Math.max((now - seen.at) / 1_000, seen.delaySeconds);
+  return seen.waitedSeconds + Math.min(passedSeconds, (serial - seen.serial) * ROUND_SECONDS);
+}
