@@ -4,13 +4,14 @@ import { defineJob, QueueException } from '../../lib/index.js';
 import { clock, HOST, moveTo, runIn, sleep } from './clock.js';
 import type { Cluster } from './cluster.js';
 import { type Action, broken, type Job, type Ledger } from './ledger.js';
-import { isTracked, type JobPlan, type PlannedEvent } from './plan.js';
+import { isTracked, type JobPlan, type PlannedEvent, VOCABULARY } from './plan.js';
 import type { Servers } from './servers.js';
 
 export const CALLBACKS = ['onSuccess', 'onFailure', 'onFinish'];
 export const SCHEDULE_RUNS = 3;
 const QUEUE = { queue: 'default' };
-const Elsewhere = defineJob('elsewhere', { connection: 'other' });
+/** It stands for every class, and leads to the connection `other`. */
+const Elsewhere = defineJob('elsewhere', { connection: 'other', aliases: VOCABULARY.jobs });
 
 export const show = (value: unknown) =>
   inspect(JSON.parse(JSON.stringify(value ?? null)), { depth: null, breakLength: Infinity, compact: true });

@@ -15,7 +15,7 @@ import {
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers } from './handlers.js';
 import { broken, type Ledger, SHUTDOWN_MS } from './ledger.js';
-import type { Fault } from './plan.js';
+import { type Fault, STRANGER } from './plan.js';
 import type { Servers } from './servers.js';
 
 const CHUNK = { size: 3, waitSeconds: 0.5 };
@@ -66,17 +66,22 @@ export class Cluster {
     return member;
   }
 
-  startWorkers(count = this.ledger.settings.workers ?? 1) {
+  startWorkers(count = this.ledger.settings.workers ?? 1, version = this.version) {
     for (let started = 0; started < count; started += 1) {
-      const member = new Member(`worker${this.#workers.length + 1}`, this.version);
+      const member = new Member(`worker${this.#workers.length + 1}`, version);
       member.ready = moveTo(member, 20 * started).then(() => this.#boot(member));
       this.#workers.push(member);
     }
   }
 
+  /** The workers of another application on the same queues. They lack most classes, and no deploy replaces them. */
+  startStrangers(count = this.ledger.settings.strangers ?? 0) {
+    this.startWorkers(count, STRANGER);
+  }
+
   /** A second deploy is a rollback. Producers have the new classes at once. */
   deploy(overlapSeconds = 0) {
-    for (const worker of this.workers) {
+    for (const worker of this.workers.filter(({ version }) => version !== STRANGER)) {
       worker.isRetired = true;
       runIn(worker, overlapSeconds * 1_000, () => this.#hit(worker, 'stop'));
     }
@@ -104,13 +109,15 @@ export class Cluster {
         .then((opened) => opened.close())
         .then(() => (this.ledger.note('has stopped'), this.#apply(member, { type: 'kill' })));
     if (!member.isRetired && this.#workers.includes(member))
-      runIn(HOST, Math.min(ms, 2_000), () => this.startWorkers(1));
+      runIn(HOST, Math.min(ms, 2_000), () =>
+ member.version === STRANGER ? this.startStrangers(1) : this.startWorkers(1));
     member.isRetired = true;
   }
 
   async #boot(member: Member) {
     const { handlers, ledger } = this;
     const { usesNest, concurrency = 1, ownSlots, prefetch, crashAllowance } = ledger.settings;
+    const isStranger = member.version === STRANGER;
     const connection = this.servers.connectionsOf(member);
     const handle = (job, delivery) => handlers.handle(member.version, job, delivery);
     const handleChunk = (jobs, deliveries) =>
@@ -143,7 +150,7 @@ export class Cluster {
       if (!member.isRetired) this.#hit(member, 'kill');
     });
     const processor = (job, _token, signal) => handlers.process(job, signal);
-    const bull = this.usesBullMq
+    const bull = this.usesBullMq && !isStranger
       ? new bullmq.Worker('bull', processor, { connection, concurrency }).on('error', () => undefined)
       : undefined;
     return { close: () => Promise.all([application.close(), bull?.close()]) };
@@ -183,6 +190,7 @@ export class Cluster {
   readonly #report = ({ id, event, step }) => {
     for (const job of clock.process.isAlive ? this.ledger.withId(id) : []) {
       job.reports.push({ at: clock.now, event, step });
+      if (event === 'job.not-rebuilt' && clock.process.version === STRANGER) this.ledger.tag('postponed', job);
       if (event === 'job.undo-failed') this.ledger.tag('undo-failed', job);
       if (SHOWN_LOGS.test(event)) this.ledger.note(`logs ${event} for ${job}`);
     }

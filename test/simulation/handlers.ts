@@ -3,7 +3,7 @@ import { UnrecoverableError } from '../../lib/bullmq.js';
 import { DeferJobException, defineJob, FailJobException, type JobDelivery } from '../../lib/index.js';
 import { clock, EPOCH, type Process, sleep } from './clock.js';
 import { broken, type Job, type Ledger, type Run } from './ledger.js';
-import { type Code, type StepPlan, VOCABULARY } from './plan.js';
+import { type Code, type StepPlan, STRANGER, VOCABULARY } from './plan.js';
 
 /** Longer than any lease or timeout. */
 export const HANG_MS = 15_000;
@@ -12,7 +12,7 @@ export const HANG_MS = 15_000;
 const THROTTLE_SECONDS = [3, 1];
 
 export class Handlers {
-  /** The job classes of the old and of the new version. */
+  /** The job classes of the old and of the new version, and of another application. */
   readonly classes;
   readonly #calls = new Map<Code, number>();
   readonly #stalled = new Set<StepPlan>();
@@ -25,7 +25,11 @@ export class Handlers {
     const define = (name: string, hasSteps: boolean) =>
       defineJob(name, { timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) });
     const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
-    this.classes = { old, new: { ...old, 'gains-steps': define('gains-steps', true) } };
+    this.classes = {
+      old,
+      new: { ...old, 'gains-steps': define('gains-steps', true) },
+      [STRANGER]: ledger.settings.sharesPlainClass ? { plain: old.plain } : { other: define('other', false) },
+    };
   }
 
   async handle(version: string, { data }, delivery: JobDelivery) {

@@ -20,14 +20,18 @@ export const VOCABULARY = {
   places: words('bad-handler bad-step bad-undo bad-middleware'),
 };
 
-/** What only the scenes have. */
+/** What only the scenes and the runs with another application have. */
 export const SCENE_VOCABULARY = {
   scenes: words(
     'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes',
   ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
   batches: words('collector'),
+  applications: words('postponed'),
 };
+
+/** The version of a worker that belongs to another application. */
+export const STRANGER = 'stranger';
 
 export interface Plan {
   seed: number;

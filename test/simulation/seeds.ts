@@ -6,5 +6,13 @@ import { calmScene, crashScene, faultyScene } from './scenes/index.js';
 export function planOf(seed: number): Plan {
   if (seed % 2 === 0) return calmScene(seed, seed / 2);
   if (seed % 32 === 19) return crashScene(seed, (seed - 19) / 32);
+  if (seed % 16 === 5) return withStrangers(randomMix(seed));
   return seed % 8 === 7 ? faultyScene(seed, (seed - 7) / 8) : randomMix(seed);
+}
+
+/** Another application has workers on the same queue. It may have the class of the plain jobs too. */
+function withStrangers(plan: Plan): Plan {
+  const turn = Math.floor(plan.seed / 16);
+  const settings = { strangers: 1 + (turn % 3), sharesPlainClass: turn % 2 === 0 || undefined };
+  return { ...plan, settings: { ...plan.settings, ...settings } };
 }

@@ -50,13 +50,14 @@ export class Servers {
     seed: number,
     private readonly showsCalls: boolean,
   ) {
-    const { profile = 'one-server', leaseSeconds, history, failedJobs, limits } = ledger.settings;
+    const { profile = 'one-server', leaseSeconds, history, failedJobs, limits, strangers } = ledger.settings;
     const create = (options) => memory(options)({ warn() {} });
     this.#random = new Random(~seed);
     const options = {
       leaseSeconds,
       history,
       failedJobs,
+      monitoring: strangers > 0,
       stateStore: profile === 'one-server' || 'state',
     };
     const limited = create({ ...options, limits: limits && { default: limits } });

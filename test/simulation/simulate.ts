@@ -68,7 +68,10 @@ class Simulation {
     );
     this.#servers.onChange = (request, isToQueue) => this.#observer.read(request, isToQueue);
     ledger.tag([ledger.settings.profile ?? 'one-server', ledger.settings.scene]);
-    runIn(HOST, (this.#lastEventAt = ledger.settings.backlogMs ?? 0), () => this.#cluster.startWorkers());
+    runIn(HOST, (this.#lastEventAt = ledger.settings.backlogMs ?? 0), () => {
+      this.#cluster.startWorkers();
+      this.#cluster.startStrangers();
+    });
     await this.#injectFaults();
     ledger.phase = 'recovery';
     ledger.note('--- The faults stop.');
@@ -226,8 +229,9 @@ class Simulation {
         await sleep(4_000 + 200 * (ledger.settings.workerLagMs ?? 0));
         if (ledger.isCalm && clock.now < DAY_MS) await auditRetention(ledger, this.#observer.client);
       }
-      // The worker that has just started states its limits.
-      const records = (await this.#servers.storedRecords()).filter(({ kind }) => !kind.startsWith('limits:'));
+      // The worker that has just started states its limits, and reports itself.
+      const isOfWorker = ({ kind }) => /^(limits|monitoring):/.test(kind);
+      const records = (await this.#servers.storedRecords()).filter((record) => !isOfWorker(record));
       if (records.length === 0) return;
       for (const { kind, name, value } of records) {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));

@@ -1,6 +1,6 @@
 // Each job ends, at the right time and for a reason.
 import { broken, type Job, type Ledger } from '../ledger.js';
-import { isTracked } from '../plan.js';
+import { isTracked, STRANGER } from '../plan.js';
 import { waitAfter } from './attempts.js';
 
 export const isOpen = (state?: string) => state === 'waiting' || state === 'running';
@@ -289,7 +289,9 @@ function* eventsAgree(ledger: Ledger, job: Job) {
   // After a purge, a job with steps gets a second message in case its first is gone.
   const isRepeated = count('onSucceeded') > 1 || count('onFailed') > job.failures.length;
   if (ledger.isBroker && job.mayHaveSteps && isRepeated && ledger.had(job, /^clear/)) return;
-  if (count('onFailed') !== job.failures.length)
+  // Exception: a worker that lacks the class can find that a job has expired or crashed too often, but has no hook for it.
+  const mayLackHook = !ledger.settings.usesNest && job.deliveries.some(({ process }) => process.version === STRANGER);
+  if (count('onFailed') > job.failures.length || (count('onFailed') < job.failures.length && !mayLackHook))
     yield broken`wrong-event: ${job} has ${count('onFailed')} events of a failure.`;
   if (ledger.settings.usesNest && job.hasStatus && count('onSucceeded') !== Number(job.state === 'succeeded'))
     yield broken`wrong-event: ${job} has ${count('onSucceeded')} events of a success.`;
