@@ -263,8 +263,8 @@ export class QueueConnection implements ObservedConnection {
     return this.#receiver.poll(queues, options);
   }
 
-  wait(queues: readonly string[], options: WaitOptions): Promise<PollResult> {
-    return this.#receiver.wait(queues, options);
+  wait(queues: readonly string[], options: WaitOptions, hesitationMs?: () => number): Promise<PollResult> {
+    return this.#receiver.wait(queues, options, hesitationMs);
   }
 
   /** Subscribes to one queue of a backend that has `pushDelivery`. */

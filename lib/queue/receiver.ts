@@ -17,6 +17,7 @@ import {
   type SettleOutcome,
   type WaitOptions,
 } from '../contract/index.js';
+import { sleep } from '../internal/time.js';
 import { asError } from './failure-of.js';
 import type { Feature } from './feature.js';
 
@@ -41,6 +42,8 @@ export interface PollOptions extends Omit<ClaimingOptions, 'claim'> {
   readonly claimer?: Pick<Feature, 'claimOnReserve'> | undefined;
   /** Called when the poll starts to wait for jobs, and when that wait ends. */
   readonly onWait?: (isWaiting: boolean) => void;
+  /** Returns how long to let other workers go first after a wait. */
+  readonly hesitationMs?: () => number;
 }
 
 export interface PollResult {
@@ -87,7 +90,6 @@ export class Receiver {
 
   /** Reserves and waits in turn until it has an item, the timeout ends or the signal aborts. */
   async poll(queues: readonly string[], options: PollOptions): Promise<PollResult> {
-    const backend = this.#backend;
     const { limit, signal, chunks, isRepeated, reserveOrder = queues } = options;
     let requestedAt = performance.now();
     const deadline = requestedAt + options.timeoutMs;
@@ -104,7 +106,7 @@ export class Receiver {
       const timeoutMs = deadline - requestedAt;
       if (timeoutMs <= 0 || signal.aborted) break;
       options.onWait?.(true);
-      const received = await this.accept(await backend.waitForWork(queues, { timeoutMs, limit, signal }));
+      const { items: received } = await this.wait(queues, { timeoutMs, limit, signal }, options.hesitationMs);
       options.onWait?.(false);
       if (received.length > 0) return { items: received, requestedAt };
       requestedAt = performance.now();
@@ -115,9 +117,16 @@ export class Receiver {
   }
 
   /** Waits once for work, without a reserve. Only a backend whose wait receives returns items. */
-  async wait(queues: readonly string[], options: WaitOptions): Promise<PollResult> {
+  async wait(
+    queues: readonly string[],
+    options: WaitOptions,
+    hesitationMs?: PollOptions['hesitationMs'],
+  ): Promise<PollResult> {
     const requestedAt = performance.now();
-    return { items: await this.accept(await this.#backend.waitForWork(queues, options)), requestedAt };
+    const items = await this.accept(await this.#backend.waitForWork(queues, options));
+    const pauseMs = items.length === 0 ? (hesitationMs?.() ?? 0) : 0;
+    if (pauseMs > 0) await sleep(pauseMs, options.signal);
+    return { items, requestedAt };
   }
 
   /** Reserves without waiting. It reserves again if it only moved jobs to their groups, because those are still ready. */

@@ -313,8 +313,8 @@ export class QueueWorker {
   }
 
   async #fetchAndDrain(): Promise<WorkerResult> {
-    const { connection, options, features } = this.#context;
-    const limits = new RunLimits(options, this.#context.postponements);
+    const { connection, options, features, postponements } = this.#context;
+    const limits = new RunLimits(options, postponements);
     const isolated = IsolatedJobs.of(this.#context, this.#stopped.signal, {
       waiting: () => waiting.all(),
       expire: () => waiting.expire(),
@@ -336,6 +336,7 @@ export class QueueWorker {
       ...parts,
       connection,
       limits,
+      postponements,
       waiting,
       features,
       signal: this.#stopping.signal,

@@ -1,9 +1,10 @@
 // Workers of one queue that know different job classes: two services, or a canary among old workers.
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { ConnectionFailed, defineJob } from '../../lib/index.js';
+import { ConnectionFailed, defineJob, FailJobException, QueueWorkers } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
+import { boot } from '../module/support/boot.js';
 import { waitFor } from '../support/eventually.js';
-import { memoryServers } from '../support/feature-fixture.js';
+import { memoryServers, wrap } from '../support/feature-fixture.js';
 import { mentions } from '../support/mentions.js';
 import { Random } from '../support/random.js';
 import { msUntil, passInSteps, useVirtualTime } from '../support/time.js';
@@ -90,6 +91,28 @@ describe('services that share a queue', () => {
 
     await waitFor('the invoice', () => hasRun, 5_000);
     await mailer.client.close();
+  });
+
+  it.each([
+    ['throws', () => Promise.reject(new Error('There is no tenant.'))],
+    ['fails the job', () => Promise.reject(new FailJobException('There is no tenant.'))],
+    ['wraps the error', (_, next) => next().catch((cause) => Promise.reject(new Error('Wrapped.', { cause })))],
+  ])("do not fail each other's jobs through a middleware that %s", async (_, use) => {
+    class Tenant {
+      use(delivery, next) {
+        return use(delivery, next);
+      }
+    }
+    const servers = await memoryServers();
+    const connections = { default: () => wrap(servers.jobs, { close: async () => undefined }) };
+    const mailer = await boot([Tenant], { connections, middleware: [Tenant] });
+    await mailer.app.get(QueueWorkers).start({ queues: ['default'] });
+    await mailer.queue.push(new Invoice({ n: 1 }));
+    await passInSteps(3);
+
+    const billing = await service(servers, Invoice);
+
+    await passUntil(() => billing.ran.length === 1);
   });
 
   it('spend no part of a rate on the deliveries that they postpone', async () => {

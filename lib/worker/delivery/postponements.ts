@@ -13,6 +13,7 @@ const LONGEST_GRACE_SECONDS = 24 * 3_600;
 const SPACING_MS = 50;
 const BUSY_MS = 5_000;
 
+const HESITATION = { meanMs: 100, forMs: 60_000 };
 const EAGER_POLLS = { shortestMs: 10, ofElapsed: 1 / 20 };
 
 const MAX_REMEMBERED = 20_000;
@@ -57,6 +58,7 @@ export class Postponements {
   /** By job id, least recently seen first. */
   readonly #seen = new Map<string, Seen>();
   #tookOverAt = -Infinity;
+  #postponedAt = -Infinity;
   #hasRebuilt = false;
   #busyUntil = 0;
   /** When the last of the spaced jobs is due. */
@@ -77,6 +79,13 @@ export class Postponements {
     const { shortestMs, ofElapsed } = EAGER_POLLS;
     return Math.max(shortestMs, (performance.now() - this.#tookOverAt) * ofElapsed);
   }
+
+  /**
+   * How long the worker lets the others go first when it is woken. Idle workers race for a job that becomes due, and the one that
+   * is nearest to the server could win every time. So a worker that has lately postponed a job hesitates.
+   */
+  readonly hesitationMs = (): number =>
+    performance.now() - this.#postponedAt < HESITATION.forMs ? HESITATION.meanMs * (0.5 + Math.random()) : 0;
 
   /** Call when the worker has received a job whose class it has. */
   received({ header }: QueuedJob): void {
@@ -121,6 +130,7 @@ export class Postponements {
     const isWholeRound = !capabilities.freeDeferral || (seen === null && this.#cannotFollow(job));
     const pace = isWholeRound ? WHOLE_ROUND : this.#pace(waitedSeconds, now);
     const delaySeconds = Math.min(pace.delaySeconds, capabilities.maxReleaseDelaySeconds);
+    this.#postponedAt = performance.now();
     const nextRounds = isWholeRound ? rounds + 1 : Math.max(rounds, this.#roundsOf(waitedSeconds));
     this.#remember(job, { at: now, serial, rounds: nextRounds, waitedSeconds, delaySeconds });
     return {

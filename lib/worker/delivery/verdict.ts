@@ -62,48 +62,49 @@ export function verdictOnError(
   error: unknown,
   circumstances: Circumstances,
 ): Verdict | Promise<Verdict> {
-  const { interruption, capabilities } = circumstances;
-  if (error instanceof FailJobException) return fail(error, 'fatal');
+  const { job, definition, maxAttempts } = delivery;
+  const { interruption, capabilities, postponements, hasWorkerFor } = circumstances;
   if (error instanceof DeferJobException) {
     const delay = checkedDelay(error.seconds, capabilities.maxReleaseDelaySeconds, 'DeferJobException');
     return { action: 'defer', error, ...delay };
   }
+  const notRebuilt = interruption === null ? whyNotRebuilt(delivery, error) : null;
+  if (notRebuilt === null) return verdictOnFailure(delivery, error, circumstances);
+
+  const giveUp = (): Verdict | Promise<Verdict> => {
+    if (job.attempts >= maxAttempts) postponements.forget(job);
+    return verdictOnFailure(delivery, error, circumstances);
+  };
+  const postponed = postponements.withinGrace(job, notRebuilt);
+  // Workers report only the names of their classes, and not their arguments.
+  const asking = postponed === null && definition === null ? hasWorkerFor(job) : undefined;
+  if (asking === undefined) return postponed ?? giveUp();
+  return asking.then((has) => (has && postponements.beyondGrace(job, notRebuilt)) || giveUp());
+}
+
+/** The middleware of another application may reject a job of an unknown class in any way. That says nothing about the job. */
+function whyNotRebuilt(
+  { job, definition, instance }: HeldDelivery,
+  error: unknown,
+): JobReconstructionException | null {
+  if (instance === null && error instanceof JobReconstructionException) return error;
+  return definition === null ? unknownClass(job) : null;
+}
+
+function verdictOnFailure(
+  { job, definition, instance, maxAttempts }: HeldDelivery,
+  error: unknown,
+  { interruption, capabilities, onForcedStop }: Circumstances,
+): Verdict | Promise<Verdict> {
+  if (error instanceof FailJobException) return fail(error, 'fatal');
   // The worker asked the handler to end, so the error says nothing about the job.
   if (interruption === 'forced-stop') return requeue(error);
   // As after a crash, the attempt is spent and the crash limit decides whether the job runs again.
   if (interruption === 'lease-lost') return { action: 'retry', error, delaySeconds: 0 };
-  return delivery.instance === null && error instanceof JobReconstructionException
-    ? verdictOnNotRebuilt(delivery, error, circumstances)
-    : failedAttempt(delivery, error, 'exhausted', circumstances);
-}
-
-function verdictOnNotRebuilt(
-  delivery: HeldDelivery,
-  error: JobReconstructionException,
-  circumstances: Circumstances,
-): Verdict | Promise<Verdict> {
-  const { job, definition, maxAttempts } = delivery;
-  const { postponements, hasWorkerFor } = circumstances;
-  const postponed = postponements.withinGrace(job, error);
-  if (postponed !== null) return postponed;
-  const giveUp = (): Verdict | Promise<Verdict> => {
-    if (job.attempts >= maxAttempts) postponements.forget(job);
-    const cause = error.reason === 'unknown-class' ? error.reason : 'exhausted';
-    return failedAttempt(delivery, error, cause, circumstances);
-  };
-  // Workers report only the names of their classes, and not their arguments.
-  const asking = definition === null ? hasWorkerFor(job) : undefined;
-  return asking?.then((has) => (has && postponements.beyondGrace(job, error)) || giveUp()) ?? giveUp();
-}
-
-/** `cause` is that of a permanent failure, if this was the last attempt. */
-function failedAttempt(
-  { job, definition, instance, maxAttempts }: HeldDelivery,
-  error: unknown,
-  cause: FailureCause,
-  { capabilities, onForcedStop }: Circumstances,
-): Verdict | Promise<Verdict> {
-  if (job.attempts >= maxAttempts) return fail(error, cause);
+  if (job.attempts >= maxAttempts) {
+    const reason = instance === null && error instanceof JobReconstructionException ? error.reason : null;
+    return fail(error, reason === 'unknown-class' ? reason : 'exhausted');
+  }
   const failed = { attempt: job.attempts, error, job: instance };
   const backoff = job.body.backoff ?? definition?.backoff ?? 0;
   const delay = delayAfter(backoff, failed, capabilities.maxReleaseDelaySeconds, onForcedStop);
@@ -186,8 +187,12 @@ export function checkedDelay(seconds: unknown, longestSeconds: number, source: s
 
 /** Creates the instance of a job. The `JobReconstructionException` that it may throw is what postpones a job. */
 export function rebuild(definition: JobDefinition | null, job: QueuedJob): object {
-  if (definition !== null) return rebuildJob(definition, job.body);
-  throw new JobReconstructionException(
+  if (definition === null) throw unknownClass(job);
+  return rebuildJob(definition, job.body);
+}
+
+function unknownClass(job: QueuedJob): JobReconstructionException {
+  return new JobReconstructionException(
     'unknown-class',
     `No job with the name or alias "${job.class}" is registered. Add its class to provideJobs(…) or @JobHandler(…) in a module that the ` +
       `worker imports. If the class was renamed, give it @Job({ aliases: ['${job.class}'] }).`,

@@ -256,7 +256,9 @@ export class Poller {
       );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
     const onWait = (isWaiting: boolean): boolean => (poll.isWaiting = isWaiting);
-    const request = { limit, timeoutMs, signal, claimer, chunks, onWait, isRepeated: !options.once };
+    const { hesitationMs } = this.#context.postponements;
+    const isRepeated = !options.once;
+    const request = { limit, timeoutMs, signal, claimer, chunks, onWait, hesitationMs, isRepeated };
     if (group.length === options.queues.length)
       return connection.next(options.queues, { ...request, reserveOrder });
     return connection.next(reserveOrder, request).catch((error: unknown) => {
@@ -296,7 +298,7 @@ export class Poller {
 
   /** A long poll that found nothing needs no reserve after it, and is repeated while a slot is free. Never rejects. */
   async #wait(group: Group): Promise<void> {
-    const { connection, limits, slots } = this.#context;
+    const { connection, limits, slots, postponements } = this.#context;
     const { signal } = this.#waitsEnded;
     const first = group[0] as Source;
     const queues = namesOf(group);
@@ -306,7 +308,7 @@ export class Poller {
       let result: PollResult | null;
       do {
         const timeoutMs = this.#longPolls ? limits.longPollMs : Math.max(limits.pollMs, 1);
-        result = await first.fetch(1, (limit) => connection.wait(queues, { limit, timeoutMs, signal }));
+        result = await first.fetch(1, (limit) => connection.wait(queues, { limit, timeoutMs, signal }, postponements.hesitationMs));
       } while (
         result?.items.length === 0 &&
         this.#longPolls &&

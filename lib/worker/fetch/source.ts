@@ -2,6 +2,7 @@ import type { Consumption } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { ChunkedQueue } from '../chunks/chunked-queue.js';
 import type { Chunks } from '../chunks/chunks.js';
+import type { Postponements } from '../delivery/postponements.js';
 import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
@@ -19,6 +20,7 @@ export interface FetchContext {
   /** Null if the application has no isolated job. */
   readonly isolated: IsolatedJobs | null;
   readonly limits: RunLimits;
+  readonly postponements: Postponements;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
   /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
