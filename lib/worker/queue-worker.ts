@@ -117,13 +117,10 @@ export class QueueWorker {
       fetching: () => this.#fetchLoop,
     });
     const reporter = new Reporter(dependencies, options.name, log);
-    const postponements = new Postponements(backend, options);
+    const shared = { options, log, reporter, postponements: new Postponements(backend, options) };
     const worker: WorkerContext = {
-      options,
+      ...shared,
       registry,
-      log,
-      reporter,
-      postponements,
       stopping: this.#stopping.signal,
       stopped: this.#stopped.signal,
       isShuttingDown: () => this.#shutdownTimer !== undefined,
@@ -133,13 +130,10 @@ export class QueueWorker {
     const features = workerFeatures(dependencies, worker, parts);
     this.#context = {
       ...dependencies,
-      options,
-      log,
+      ...shared,
       features,
       having: byHook(features),
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
-      reporter,
-      postponements,
       sender: new SettlementSender(connection, log, options.name),
       watchdog: this.#watchdog,
       slots: this.#slots,

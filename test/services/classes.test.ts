@@ -96,7 +96,10 @@ describe('services that share a queue', () => {
   it.each([
     ['throws', () => Promise.reject(new Error('There is no tenant.'))],
     ['fails the job', () => Promise.reject(new FailJobException('There is no tenant.'))],
-    ['wraps the error', (_, next) => next().catch((cause) => Promise.reject(new Error('Wrapped.', { cause })))],
+    [
+      'wraps the error',
+      (_, next) => next().catch((cause) => Promise.reject(new Error('Wrapped.', { cause }))),
+    ],
   ])("do not fail each other's jobs through a middleware that %s", async (_, use) => {
     class Tenant {
       use(delivery, next) {

@@ -110,7 +110,8 @@ export class Cluster {
         .then(() => (this.ledger.note('has stopped'), this.#apply(member, { type: 'kill' })));
     if (!member.isRetired && this.#workers.includes(member))
       runIn(HOST, Math.min(ms, 2_000), () =>
- member.version === STRANGER ? this.startStrangers(1) : this.startWorkers(1));
+        member.version === STRANGER ? this.startStrangers(1) : this.startWorkers(1),
+      );
     member.isRetired = true;
   }
 
@@ -150,9 +151,10 @@ export class Cluster {
       if (!member.isRetired) this.#hit(member, 'kill');
     });
     const processor = (job, _token, signal) => handlers.process(job, signal);
-    const bull = this.usesBullMq && !isStranger
-      ? new bullmq.Worker('bull', processor, { connection, concurrency }).on('error', () => undefined)
-      : undefined;
+    const bull =
+      this.usesBullMq && !isStranger
+        ? new bullmq.Worker('bull', processor, { connection, concurrency }).on('error', () => undefined)
+        : undefined;
     return { close: () => Promise.all([application.close(), bull?.close()]) };
   }
 
@@ -190,7 +192,8 @@ export class Cluster {
   readonly #report = ({ id, event, step }) => {
     for (const job of clock.process.isAlive ? this.ledger.withId(id) : []) {
       job.reports.push({ at: clock.now, event, step });
-      if (event === 'job.not-rebuilt' && clock.process.version === STRANGER) this.ledger.tag('postponed', job);
+      if (event === 'job.not-rebuilt' && clock.process.version === STRANGER)
+        this.ledger.tag('postponed', job);
       if (event === 'job.undo-failed') this.ledger.tag('undo-failed', job);
       if (SHOWN_LOGS.test(event)) this.ledger.note(`logs ${event} for ${job}`);
     }

@@ -15,7 +15,13 @@ import { simulate } from './simulate.js';
 /** Fewer runs can miss a rare feature by chance. */
 const RUNS_FOR_COVERAGE = 1_000;
 const MAX_STORIES = 3;
-const SUBJECTS = [...VOCABULARY.jobs, 'bullmq', ...VOCABULARY.actions, ...SCENE_VOCABULARY.scenes, 'strangers'];
+const SUBJECTS = [
+  ...VOCABULARY.jobs,
+  'bullmq',
+  ...VOCABULARY.actions,
+  ...SCENE_VOCABULARY.scenes,
+  'strangers',
+];
 const COUNTED = { ...VOCABULARY, ...SCENE_VOCABULARY };
 const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.
@@ -98,7 +104,10 @@ let seed = options.seed;
 const isDone = () => process.uptime() >= options.seconds || (options.rule && total.failed > 0);
 for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
   const plan = planOf(seed);
-  if (options.only && !new RegExp(`"(class|type|scene)":"${options.only}"|"${options.only}":\\d`).test(JSON.stringify(plan)))
+  if (
+    options.only &&
+    !new RegExp(`"(class|type|scene)":"${options.only}"|"${options.only}":\\d`).test(JSON.stringify(plan))
+  )
     continue;
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);

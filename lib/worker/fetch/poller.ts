@@ -308,7 +308,9 @@ export class Poller {
       let result: PollResult | null;
       do {
         const timeoutMs = this.#longPolls ? limits.longPollMs : Math.max(limits.pollMs, 1);
-        result = await first.fetch(1, (limit) => connection.wait(queues, { limit, timeoutMs, signal }, postponements.hesitationMs));
+        result = await first.fetch(1, (limit) =>
+          connection.wait(queues, { limit, timeoutMs, signal }, postponements.hesitationMs),
+        );
       } while (
         result?.items.length === 0 &&
         this.#longPolls &&

@@ -290,7 +290,8 @@ function* eventsAgree(ledger: Ledger, job: Job) {
   const isRepeated = count('onSucceeded') > 1 || count('onFailed') > job.failures.length;
   if (ledger.isBroker && job.mayHaveSteps && isRepeated && ledger.had(job, /^clear/)) return;
   // Exception: a worker that lacks the class can find that a job has expired or crashed too often, but has no hook for it.
-  const mayLackHook = !ledger.settings.usesNest && job.deliveries.some(({ process }) => process.version === STRANGER);
+  const mayLackHook =
+    !ledger.settings.usesNest && job.deliveries.some(({ process }) => process.version === STRANGER);
   if (count('onFailed') > job.failures.length || (count('onFailed') < job.failures.length && !mayLackHook))
     yield broken`wrong-event: ${job} has ${count('onFailed')} events of a failure.`;
   if (ledger.settings.usesNest && job.hasStatus && count('onSucceeded') !== Number(job.state === 'succeeded'))
