@@ -124,9 +124,11 @@ test.each([true, false])('no record is left after removeOnComplete: %s and clean
   );
   await ended(worker, 6).finally(() => worker.close());
   if (!remove) for (const state of ['completed', 'failed']) await queue.clean(0, 0, state);
-  // One record lists the queues of the connection.
-  const records = database.prepare('select kind, name from kinetis_queue_state_records where name != ?');
-  expect(records.all('bullmq-queues')).toEqual([]);
+  // The connection itself has a list of its queues, and a record of its stored name.
+  const records = database.prepare(
+    'select kind, name from kinetis_queue_state_records where name != ? and kind != ?',
+  );
+  expect(records.all('bullmq-queues', 'stored-name')).toEqual([]);
 });
 
 test('calls that are not awaited keep their order, and close() waits for them', async () => {

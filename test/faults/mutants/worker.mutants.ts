@@ -202,7 +202,7 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker retries a job without end': {
-    patches: [code('delivery/verdict', 'if (job.attempts >= maxAttempts)', 'if (false)')],
+    patches: [code('delivery/verdict', 'if (job.attempts >= maxAttempts) {', 'if (false) {')],
     caughtBy: caughtBy(
       'one-transition',
       'a job that throws below its max attempts is released, and at its max attempts it fails as exhausted',
