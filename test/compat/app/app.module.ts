@@ -44,7 +44,8 @@ export class Report {
 /** `forRoot()` reads the environment, so each program needs a new module. */
 export function appModule(): Type {
   heldLabel = undefined;
-  @Module({ imports: [KinetisQueueModule.forRoot()], providers: provideJobs(Report) })
+  const providers = process.env['APP_LACKS_CLASS'] === undefined ? provideJobs(Report) : [];
+  @Module({ imports: [KinetisQueueModule.forRoot()], providers })
   class AppModule {}
   return AppModule;
 }
