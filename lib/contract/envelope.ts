@@ -52,9 +52,8 @@ export interface JobHeader {
   readonly leaseSeconds: number | null;
   readonly priority: number;
   /**
-   * The queue is ordered by rank, highest first. It is the priority, `DEFERRED_RANK` after a deferral, or the lowest
-   * priority after a worker could not rebuild the job. A reserve resets it to `priority` atomically, so a job whose lease
-   * expires does not keep that rank.
+   * The queue is ordered by rank, highest first. It is the priority, or `DEFERRED_RANK` after a deferral. A reserve
+   * resets it to `priority` atomically, so a job whose lease expires does not keep the higher rank.
    */
   readonly rank: number;
   /** The SHA-256 hash of the unique key as 64 hexadecimal digits, or null if the job has no unique key. */

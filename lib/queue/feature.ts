@@ -267,7 +267,7 @@ export type Verdict =
   /** The job asked to run later. Spends no attempt, and the job then goes before the others in its queue. */
   | ({ readonly action: 'defer' } & Redelivery)
   /** The deployed version cannot rebuild the job, so it waits for a deploy. Spends no attempt. */
-  | ({ readonly action: 'postpone'; readonly graceRounds: number; readonly ranksLast?: boolean } & Redelivery)
+  | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
   /** As if the job had never been delivered. */
   | ({ readonly action: 'requeue' } & Redelivery)
   /** The job waits in the state store, which pushes it again. It is acked, but has not ended. With `isInterrupted`, no step asked to wait. */

@@ -7,7 +7,6 @@ import {
   type FailureCause,
   type HeaderChanges,
   InvalidQueueArgumentException,
-  MIN_PRIORITY,
   type NewJob,
   parseArgument,
   POSITIVE_SECONDS,
@@ -60,13 +59,13 @@ export class Settler {
         return releaseOf(job, verdict.delaySeconds, { attempts: header.attempts + 1 });
       case 'postpone': {
         const mark = header.graceRounds >= WAKE_MARK ? WAKE_MARK : 0;
-        const rank = verdict.ranksLast ? this.#ranked(MIN_PRIORITY) : {};
-        return releaseOf(job, verdict.delaySeconds, { graceRounds: mark + verdict.graceRounds, ...rank });
+        return releaseOf(job, verdict.delaySeconds, { graceRounds: mark + verdict.graceRounds });
       }
       case 'requeue':
         return releaseOf(job, verdict.delaySeconds, {});
       case 'defer': {
-        const changes = { deferrals: header.deferrals + 1, ...this.#ranked(DEFERRED_RANK) };
+        const rank = this.#backend.capabilities.priorityLevels === 'none' ? {} : { rank: DEFERRED_RANK };
+        const changes = { deferrals: header.deferrals + 1, ...rank };
         return { operation: 'defer', receipt, changes, delaySeconds: verdict.delaySeconds };
       }
       case 'fail':
@@ -130,10 +129,6 @@ export class Settler {
       );
     }
     await this.#settle(job, { operation: 'extend', receipt: job.handle, seconds });
-  }
-
-  #ranked(rank: number): HeaderChanges {
-    return this.#backend.capabilities.priorityLevels === 'none' ? {} : { rank };
   }
 
   #isAtomic(job: QueuedJob, followUps: readonly NewJob[]): boolean {

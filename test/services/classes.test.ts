@@ -34,6 +34,8 @@ async function service(servers, Job, { handle = () => undefined, features = {}, 
   return { ...process, ran, worker, failed };
 }
 
+const settlesIn = (ms: number) => async (name, call) => (name === 'settle' && (await sleep(ms)), call());
+
 async function passUntil(isDone: () => unknown): Promise<void> {
   for (const end = Date.now() + 60_000; !(await isDone()); await passInSteps(0.1))
     if (Date.now() > end) throw new Error('It has not happened within a minute.');
@@ -61,37 +63,71 @@ describe('services that share a queue', () => {
     await Promise.all([billing.client.close(), mailer.client.close()]);
   });
 
-  it('are hardly slowed by jobs that no worker knows', async () => {
+  it('run their backlogs at nearly their own speed while both are busy', async () => {
     const servers = await memoryServers();
-    const intercept = async (name, call) => (name === 'settle' && (await sleep(10)), call());
-    const msWith = async (unknown: number) => {
-      const mailer = await service(servers, Mail, { features: { intercept } });
-      await mailer.push(Invoice, range(unknown));
-      await mailer.push(Mail, range(400));
-      const ms = await msUntil(waitFor('the mails', () => mailer.ran.length === 400));
-      await mailer.client.close();
-      return ms;
-    };
+    const options = { handle: () => sleep(20), features: { intercept: settlesIn(1) } };
+    const [billing, mailer] = [
+      await service(servers, Invoice, options),
+      await service(servers, Mail, options),
+    ];
 
-    const alone = await msWith(0);
+    for (let batch = 0; batch < 20; batch += 1)
+      await Promise.all([billing.push(Invoice, range(20)), mailer.push(Mail, range(20))]);
 
-    expect(await msWith(80)).toBeLessThan(2 * alone);
+    const ms = await msUntil(waitFor('all jobs', () => billing.ran.length + mailer.ran.length === 800));
+    expect(ms).toBeLessThan(2 * 400 * 21);
+    await Promise.all([billing.client.close(), mailer.client.close()]);
   });
 
-  it('do not leave a postponed job behind a backlog that never ends', async () => {
-    const servers = await memoryServers();
-    const handle = () => sleep(20).then(() => mailer.push(Mail, [0]));
-    const mailer = await service(servers, Mail, { handle });
-    await mailer.push(Mail, range(5));
+  it.each(['default', 'first'])(
+    'are hardly slowed by jobs in the queue "%s" that no worker knows',
+    async (queue) => {
+      const servers = await memoryServers();
+      const options = { queues: ['first', 'default'], features: { intercept: settlesIn(10) } };
+      const msWith = async (unknown: number) => {
+        const mailer = await service(servers, Mail, options);
+        await mailer.push(Invoice, range(unknown), { queue });
+        await mailer.push(Mail, range(800));
+        const ms = await msUntil(waitFor('the mails', () => mailer.ran.length === 800));
+        await mailer.client.close();
+        return ms;
+      };
+
+      const alone = await msWith(0);
+
+      expect(await msWith(150)).toBeLessThan(2 * alone);
+    },
+  );
+
+  it('keep the speed of jobs that run one after another, next to a job that no worker knows', async () => {
+    const servers = await memoryServers({ limits: { default: { concurrency: 1 } } });
+    const mailer = await service(servers, Mail, { concurrency: 10, handle: () => sleep(5) });
     await mailer.push(Invoice, [1]);
     await waitFor('the postponement', () => mailer.log.event('job.not-rebuilt').length > 0);
 
-    let hasRun = false;
-    mailer.client.handle(Invoice, () => void (hasRun = true));
+    await mailer.push(Mail, range(100));
 
-    await waitFor('the invoice', () => hasRun, 5_000);
+    expect(await msUntil(waitFor('the mails', () => mailer.ran.length === 100))).toBeLessThan(2 * 100 * 5);
     await mailer.client.close();
   });
+
+  it.each([0, 9])(
+    'leave a postponed job of priority %d ahead of a backlog that never ends',
+    async (priority) => {
+      const servers = await memoryServers();
+      const handle = () => sleep(20).then(() => mailer.push(Mail, [0]));
+      const mailer = await service(servers, Mail, { handle });
+      await mailer.push(Invoice, [1], { priority });
+      await waitFor('the postponement', () => mailer.log.event('job.not-rebuilt').length > 0);
+      await mailer.push(Mail, range(5));
+
+      let hasRun = false;
+      mailer.client.handle(Invoice, () => void (hasRun = true));
+
+      await waitFor('the invoice', () => hasRun, 5_000);
+      await mailer.client.close();
+    },
+  );
 
   it.each([
     ['throws', () => Promise.reject(new Error('There is no tenant.'))],

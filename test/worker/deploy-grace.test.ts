@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest';
-import { CLOCK, JobReconstructionException, type NewJob } from '../../lib/contract/index.js';
+import {
+  CLOCK,
+  DeferJobException,
+  JobReconstructionException,
+  type NewJob,
+} from '../../lib/contract/index.js';
 import {
   JobDeferred,
   JobFailedPermanently,
@@ -117,6 +122,24 @@ test('the time in which no worker fetches a due job does not use up its grace', 
   await worker.processNext(0.001);
   pass(590);
   expect((await untilFailed(() => worker)).seconds).toBeGreaterThan(500);
+});
+
+test.each([
+  ['deferred', new DeferJobException(300)],
+  ['retried', new Error('The bank is down.')],
+])('the time in which a job is %s by a worker with its class does not use up its grace', async (_, error) => {
+  const { fixture, pass } = fixtureWithClock();
+  await fixture.push('a', { maxAttempts: 20 });
+  const owning = new WorkerFixture(fixture.backend);
+  owning.handler = () => Promise.reject(error);
+  const [stranger, owner] = [fixture.worker(), owning.worker()];
+  for (let round = 0; round < 10; round += 1) {
+    expect(await stranger.processNext(0.001)).toBe(true);
+    expect(fixture.backend.settlements.at(-1).settlement.changes).toEqual({ graceRounds: 1 });
+    pass(1);
+    expect(await owner.processNext(0.001)).toBe(true);
+    pass(300);
+  }
 });
 
 test.each([3, 600])("an operator's retry gets a new grace of %d s", async (schemaGraceSeconds) => {

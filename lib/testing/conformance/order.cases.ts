@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { MIN_PRIORITY } from '../../contract/index.js';
 import { topic } from './conformance-case.js';
 import { at, expectEach, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { Note } from './fixtures.js';
@@ -66,25 +65,6 @@ export const orderCases = [
       const first = await session.take();
       await session.settler.requeue(first);
       expectSame((await session.take()).id, first.id, 'the next job');
-    },
-  ),
-  orderCase(
-    'a job released with the lowest rank is delivered, and keeps its priority',
-    { priorityLevels: ['full', 'levels'], freeDeferral: true },
-    async (session) => {
-      await session.push('a', { priority: 100 });
-      await session.settler.requeue(await session.take(), {}, { rank: MIN_PRIORITY });
-      expectSame((await session.take()).priority, 100, 'the priority');
-    },
-  ),
-  orderCase(
-    'a job released with the lowest rank comes after the other jobs',
-    { priorityLevels: ['full'], freeDeferral: true },
-    async (session) => {
-      await session.pushAll(['a', 'b']);
-      await session.settler.requeue(await session.take(), {}, { rank: MIN_PRIORITY });
-      await session.push('c');
-      await session.expectDelivered(['b', 'c', 'a']);
     },
   ),
   orderCase('a delayed job at the front holds nothing back', async (session) => {

@@ -305,6 +305,7 @@ export class Delivery implements HeldDelivery {
     const sending = sender.send(this, verdict, () => slots.settlementFailed(this));
     slots.settlementSent(this, verdict);
     const result = await sending;
+    if (verdict.action === 'postpone') this.#context.postponements.settled(this.job, this.startedAt);
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
     if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
     if (this.ack?.isApplied === false) {

@@ -62,8 +62,7 @@ export function keepingExpiry(
       MOST_MARKS,
     );
     const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
-    const graceRounds = rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0);
-    return { ...release, changes: { ...changes, graceRounds } };
+    return { ...release, changes: { graceRounds: rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0) } };
   }
   if (!canResend(delivery, capabilities, delaySeconds)) return release;
   const copy = copyOf(job, delaySeconds, { ...body, dueAt: (body.dueAt ?? 0) + fillMs });

@@ -9,11 +9,12 @@ const SHARE_OF_WAIT = 0.05;
 /** How long a job waits at most while a live worker has its class. */
 const LONGEST_GRACE_SECONDS = 24 * 3_600;
 
-/** See `#pace()`. */
-const SPACING_MS = 50;
-const BUSY_MS = 5_000;
+/** Jobs that come back again and again may take this share of the worker's time. Their reserves take about as much again. */
+const SHARE_OF_TIME = 1 / 8;
+/** A longer postponement met an outage, and says nothing about the next ones. */
+const LONGEST_COST_MS = 250;
 
-const HESITATION = { meanMs: 100, forMs: 60_000 };
+const HESITATION = { meanMs: 100, forMs: 60_000, ofIdleTime: 1 / 10 };
 const EAGER_POLLS = { shortestMs: 10, ofElapsed: 1 / 20 };
 
 const MAX_REMEMBERED = 20_000;
@@ -24,19 +25,14 @@ const MANY_TRANSITIONS = 80;
 const LOG_INTERVAL_MS = 60_000;
 const MAX_LOGGED_NAMES = 20;
 
-interface Pace {
-  readonly delaySeconds: number;
-  readonly ranksLast: boolean;
-}
-
-const WHOLE_ROUND: Pace = { delaySeconds: ROUND_SECONDS, ranksLast: false };
-
 /** What a worker remembers of its last delivery of a job that it could not rebuild. */
 interface Seen {
   readonly at: number;
   readonly serial: number;
   /** The rounds with which it left the job. */
   readonly rounds: number;
+  /** The sum of the attempts and deferrals with which it left the job. */
+  readonly runs: number;
   readonly waitedSeconds: number;
   readonly delaySeconds: number;
 }
@@ -59,9 +55,8 @@ export class Postponements {
   readonly #seen = new Map<string, Seen>();
   #tookOverAt = -Infinity;
   #postponedAt = -Infinity;
-  #hasRebuilt = false;
-  #busyUntil = 0;
-  /** When the last of the spaced jobs is due. */
+  #rebuiltAt = -Infinity;
+  /** No job that is postponed now comes back before this `performance.now()` time. */
   #spacedUntil = 0;
   readonly #loggedNames = new Set<string>();
   #logsAgainAt = 0;
@@ -82,10 +77,15 @@ export class Postponements {
 
   /**
    * How long the worker lets the others go first when it is woken. Idle workers race for a job that becomes due, and the one that
-   * is nearest to the server could win every time. So a worker that has lately postponed a job hesitates.
+   * is nearest to the server could win every time. So a worker that has lately postponed a job hesitates. Its own
+   * jobs may each wait for the one before, so it hesitates only for a small part of the time since it last started one.
    */
-  readonly hesitationMs = (): number =>
-    performance.now() - this.#postponedAt < HESITATION.forMs ? HESITATION.meanMs * (0.5 + Math.random()) : 0;
+  readonly hesitationMs = (): number => {
+    const { meanMs, forMs, ofIdleTime } = HESITATION;
+    const now = performance.now();
+    if (now - this.#postponedAt >= forMs) return 0;
+    return Math.floor(Math.min(meanMs, (now - this.#rebuiltAt) * ofIdleTime) * (0.5 + Math.random()));
+  };
 
   /** Call when the worker has received a job whose class it has. */
   received({ header }: QueuedJob): void {
@@ -94,7 +94,21 @@ export class Postponements {
 
   /** Call when the worker could rebuild a job. */
   rebuilt(): void {
-    this.#hasRebuilt = true;
+    this.#rebuiltAt = performance.now();
+  }
+
+  /**
+   * Call when the server has answered a postponement. A postponed job keeps its place at the head of its queue, where many of them
+   * could take all of this worker's time. So the time that one took delays the return of the next ones. Deliveries that overlap
+   * count once. A job's first postponement is free, because most jobs then go to a worker that has their class.
+   */
+  settled({ id }: QueuedJob, startedAt: number): void {
+    const now = performance.now();
+    const costMs = Math.min(now - Math.max(startedAt, this.#postponedAt), LONGEST_COST_MS);
+    this.#postponedAt = now;
+    if (!this.#seen.get(id)?.waitedSeconds) return;
+    const until = Math.max(this.#spacedUntil, now) + costMs / SHARE_OF_TIME;
+    this.#spacedUntil = Math.min(until, now + ROUND_SECONDS * 1_000);
   }
 
   /** Returns null after the job's grace. */
@@ -115,45 +129,49 @@ export class Postponements {
   #postpone(job: QueuedJob, error: unknown, graceSeconds: number): Verdict | null {
     const { capabilities } = this.#backend;
     const now = nowOn(this.#backend);
-    const { serial, attempts, graceRounds } = job.header;
+    const { serial, attempts, deferrals, graceRounds } = job.header;
+    const runs = attempts + deferrals;
     // A backend that counts every delivery as an attempt does not store the rounds.
     const rounds = capabilities.freeDeferral ? graceRounds % UNSTARTED_MARK : attempts;
-    const seen = this.#recall(job, rounds, now);
+    const seen = this.#recall(job, { rounds, runs }, now);
     // A single round may only be the mark of a postponed job.
     const storedSeconds = rounds > 1 || !capabilities.freeDeferral ? rounds * ROUND_SECONDS : 0;
     const waitedSeconds = Math.max(storedSeconds, seen === null ? 0 : waitedSince(seen, serial, now));
     if (waitedSeconds >= graceSeconds) {
-      this.#remember(job, { at: now, serial, rounds, waitedSeconds, delaySeconds: 0 });
+      this.#remember(job, { at: now, serial, rounds, runs: runs + 1, waitedSeconds, delaySeconds: 0 });
       return null;
     }
 
     const isWholeRound = !capabilities.freeDeferral || (seen === null && this.#cannotFollow(job));
-    const pace = isWholeRound ? WHOLE_ROUND : this.#pace(waitedSeconds, now);
-    const delaySeconds = Math.min(pace.delaySeconds, capabilities.maxReleaseDelaySeconds);
-    this.#postponedAt = performance.now();
+    const wantedSeconds = isWholeRound ? ROUND_SECONDS : this.#delaySeconds(waitedSeconds);
+    const delaySeconds = Math.min(wantedSeconds, capabilities.maxReleaseDelaySeconds);
     const nextRounds = isWholeRound ? rounds + 1 : Math.max(rounds, this.#roundsOf(waitedSeconds));
-    this.#remember(job, { at: now, serial, rounds: nextRounds, waitedSeconds, delaySeconds });
+    this.#remember(job, { at: now, serial, rounds: nextRounds, runs, waitedSeconds, delaySeconds });
     return {
       action: 'postpone',
       error,
       delaySeconds,
       graceRounds: nextRounds,
-      // The jobs of a group keep their order, and other groups get their turns anyway.
-      ranksLast: pace.ranksLast && job.body.group === undefined,
       refundsStart: true,
       isRoutine: !this.#mayLog(job.class, now),
     };
   }
 
-  #recall({ id, header }: QueuedJob, rounds: number, now: number): Seen | null {
+  #recall(
+    { id, header }: QueuedJob,
+    { rounds, runs }: Pick<Seen, 'rounds' | 'runs'>,
+    now: number,
+  ): Seen | null {
     for (const [each, { at }] of this.#seen) {
       if (now - at < REMEMBERED_MS) break;
       this.#seen.delete(each);
     }
     const seen = this.#seen.get(id);
     this.#seen.delete(id);
+    // A worker with the class has run the job in between, so its wait starts again.
+    if (seen === undefined || runs > seen.runs) return null;
     // An operator's retry resets the rounds, and the next message of a job with steps starts a new serial.
-    return seen && header.serial >= seen.serial && rounds >= seen.rounds ? seen : null;
+    return header.serial >= seen.serial && rounds >= seen.rounds ? seen : null;
   }
 
   #remember({ id }: QueuedJob, seen: Seen): void {
@@ -171,20 +189,10 @@ export class Postponements {
     return Math.max(Math.floor(waitedSeconds / ROUND_SECONDS), mark);
   }
 
-  /**
-   * A postponed job comes back at the head of its queue, where many of them could take all of this worker's time. So they rank
-   * last. But that could strand them behind a backlog that never ends. A worker that is running other jobs therefore leaves
-   * them their place, and spaces them out instead.
-   */
-  #pace(waitedSeconds: number, now: number): Pace {
+  #delaySeconds(waitedSeconds: number): number {
     // The jitter spreads a backlog, so that a worker with the class finds a due job whenever it has a free slot.
-    const jitteredMs = Math.ceil(postponementSeconds(waitedSeconds) * 1_000 * (1 - Math.random() / 2));
-    if (this.#hasRebuilt) this.#busyUntil = now + BUSY_MS;
-    this.#hasRebuilt = false;
-    if (now >= this.#busyUntil) return { delaySeconds: jitteredMs / 1_000, ranksLast: true };
-    const spacedMs = Math.min(Math.max(this.#spacedUntil - now, 0) + SPACING_MS, ROUND_SECONDS * 1_000);
-    this.#spacedUntil = now + spacedMs;
-    return { delaySeconds: Math.max(jitteredMs, spacedMs) / 1_000, ranksLast: false };
+    const jitteredMs = postponementSeconds(waitedSeconds) * 1_000 * (1 - Math.random() / 2);
+    return Math.ceil(Math.max(jitteredMs, this.#spacedUntil - performance.now())) / 1_000;
   }
 
   #mayLog(name: string, now: number): boolean {
