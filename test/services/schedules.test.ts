@@ -2,11 +2,12 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { QueueSchedules } from '../../lib/api/index.js';
 import { Worker } from '../../lib/bullmq.js';
 import { DeclaredSchedule, Scheduler } from '../../lib/features/schedules/index.js';
-import { defineJob } from '../../lib/index.js';
+import { connectQueue, defineJob, memory } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { Job, type JobClass } from '../../lib/jobs/index.js';
 import { waitFor } from '../support/eventually.js';
 import { FeatureFixture, memoryServers, wrap } from '../support/feature-fixture.js';
+import { LogLines } from '../support/log-lines.js';
 import { passInSteps, useVirtualTime } from '../support/time.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
 import { describeOnSharedStores } from './shared-server.js';
@@ -25,8 +26,8 @@ const Mail = jobClass('Mail', 'mail');
 
 /** Each process has its own classes and schedules. All share a server in memory, which counts as durable. */
 async function sharedServer() {
-  const { jobs: memory } = await memoryServers({ clock: { now: () => Date.now() } });
-  const backend = wrap(memory, { capabilities: { ...memory.capabilities, durable: true } });
+  const { jobs: inMemory } = await memoryServers({ clock: { now: () => Date.now() } });
+  const backend = wrap(inMemory, { capabilities: { ...inMemory.capabilities, durable: true } });
 
   function process(jobs: (JobClass & { queue: string })[], { declares = [], ...options } = {}) {
     let isKilled = false;
@@ -52,6 +53,7 @@ async function sharedServer() {
 
   const api = process([]);
   return {
+    backend,
     process,
     api,
     async clashes(options = {}) {
@@ -117,6 +119,26 @@ describe('applications in virtual time', { tags: ['fast'] }, () => {
       const restored = await site.process([Report]).deploy();
       await pass(62);
       expect([next.begun, restored.begun]).toEqual([[], ['tenant']]);
+    });
+
+    it('stays with the old workers on a connection that their jobs do not name', async () => {
+      const site = await sharedServer();
+      async function onLedger(queue: string) {
+        const featureOptions = { stateStore: true, storedName: 'default' };
+        const ledger = () => wrap(site.backend, { featureOptions, close: async () => undefined });
+        const client = await connectQueue({ default: memory(), ledger }, { logger: new LogLines() });
+        onTestFinished(() => client.close());
+        client.handle(defineJob('Report', { queue }), () => undefined);
+        await client.workers.start({ connection: 'ledger' });
+        await pass(1);
+      }
+      await onLedger('reports');
+      await site.upsert();
+
+      await onLedger('slow-reports');
+
+      expect(await site.queueOf()).toBe('reports');
+      expect(await site.clashes()).toHaveLength(1);
     });
 
     it('is moved back by a service that lacks the class', async () => {

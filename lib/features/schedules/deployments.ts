@@ -1,9 +1,9 @@
 import { endsWithin } from '../../internal/deadline.js';
 import { randomText } from '../../internal/random.js';
 import type { JobRegistry } from '../../jobs/index.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
-import { jobsOn, type WorkerContext } from '../../worker/index.js';
+import type { WorkerContext } from '../../worker/index.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import {
   type Deployment,
@@ -162,7 +162,13 @@ export class Deployments {
   #describe(): Deployment | undefined {
     if (this.#workers.size === 0) return undefined;
     const watched = new Set([...this.#workers].flatMap(({ options }) => options.queues));
-    const jobs = (this.#registry ? jobsOn(this.#registry, this.#connection.name) : [])
+    const { name: ownName } = this.#connection;
+    const jobs = (this.#registry?.definitions() ?? [])
+      // A job that names no connection can be pushed to any, so it belongs wherever its queue is watched.
+      .filter(
+        ({ connection, queue }) =>
+          (connection ?? (watched.has(queue) ? ownName : DEFAULT_CONNECTION)) === ownName,
+      )
       // Neither a schedule nor an inbox row can push a queued event listener.
       .filter(({ origin }) => origin !== 'listener')
       .flatMap(({ name, aliases, queue }) =>
