@@ -1,9 +1,10 @@
 import { Module } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
+import { provideJobs } from '@kinetis/nestjs-queue';
 import { QueueDashboardModule } from '@kinetis/nestjs-queue/dashboard';
 import type { Request } from 'express';
 import { ClsModule } from 'nestjs-cls';
-import { JobsModule } from '@app/jobs';
+import { CreateInvoice, JobsModule } from '@app/jobs';
 import { AppController } from './app.controller';
 
 @Module({
@@ -20,5 +21,6 @@ import { AppController } from './app.controller';
     }),
   ],
   controllers: [AppController],
+  providers: [...provideJobs(CreateInvoice)],
 })
 export class AppModule {}

@@ -1,7 +1,6 @@
 import { Module } from '@nestjs/common';
 import { ConfigModule } from '@nestjs/config';
-import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
-import { CreateInvoice } from './create-invoice.job';
+import { KinetisQueueModule } from '@kinetis/nestjs-queue';
 import queueConnections from './queue.config';
 import { captureTenant, RestoreTenant } from './tenant';
 
@@ -15,6 +14,6 @@ import { captureTenant, RestoreTenant } from './tenant';
       middleware: [RestoreTenant],
     }),
   ],
-  providers: [RestoreTenant, ...provideJobs(CreateInvoice)],
+  providers: [RestoreTenant],
 })
 export class JobsModule {}
