@@ -20,8 +20,14 @@ const ROWS: readonly Row[] = [
 
   [['attempts'], 'Use maxAttempts on the job or the push. Their backoff is in seconds, not milliseconds.'],
   [['delay'], 'Use delaySeconds, which is in seconds, not milliseconds.', 'delaySeconds'],
-  [['delay'], 'Pass delaySeconds to push(). It is in seconds, not milliseconds.'],
-  [['jobId'], 'Use the push option uniqueKey. It prevents duplicates, and queue.find(key) returns the job.'],
+  [
+    ['delay'],
+    'Pass delaySeconds to push(), or call steps.sleep() between steps. Both take seconds, not milliseconds.',
+  ],
+  [
+    ['jobId'],
+    'Pass uniqueKey to the push() of a single job. It prevents duplicates, and queue.find(key) returns the job.',
+  ],
   [['deduplication'], 'Pass uniqueKey to push(), or debounce: { key, seconds }.'],
   [['timeout'], 'Set timeoutSeconds on the job. It is in seconds, not milliseconds.'],
   [['lifo'], 'Use priority. A higher one runs first.'],

@@ -1,7 +1,7 @@
 import { Inject, type Provider, Scope } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { ClearableQueue, Queue, QueueAdmin, QueueConsumer, type QueueSchedules } from '../api/index.js';
-import { QueueConfigurationException } from '../contract/index.js';
+import { isName, QueueConfigurationException } from '../contract/index.js';
 import { INJECTED_PARAMETERS, INJECTED_PROPERTIES } from '../jobs/metadata.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { unknownConnection } from './connections.js';
@@ -67,7 +67,8 @@ export function assertKnownConnections(modules: ModulesContainer, known: readonl
       for (const token of [...namedTokens(target), ...(wrapper.inject ?? [])]) {
         const connection = connectionsByToken.get(token);
         if (connection === undefined || known.includes(connection)) continue;
-        throw unknownInjection(wrapper.name, connection, known);
+        // The name of a provider can be a symbol, as is that of a job's handler.
+        throw unknownInjection(wrapper.name?.description ?? wrapper.name, connection, known);
       }
     }
   }
@@ -91,7 +92,7 @@ export function unknownConnectionProviders(known: readonly string[]): Provider[]
 function unknownInjection(consumer: string, name: string, known: readonly string[]): Error {
   return new QueueConfigurationException(
     `${unknownConnection(`${consumer} injects`, name, known)} Unlike in BullMQ, @InjectQueue() names a connection, not a ` +
-      `queue. To push to the queue "${name}", inject Queue without a decorator, and declare the job with @Job({ queue: '${name}' }).`,
+      `queue. To choose a queue, inject Queue without a decorator, and declare the job with @Job({ queue: '${isName(name) ? name : '…'}' }).`,
   );
 }
 

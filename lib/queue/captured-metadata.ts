@@ -25,6 +25,9 @@ export function captureFrom(
       'captureMetadata() did not return a plain object, so jobs are stored without the intended metadata. Return an ' +
         'object such as { tenant }, and not a promise, a Map or a single value.',
     );
+    // Nobody awaits a promise, and its rejection would end the process.
+    if (captured instanceof Promise) captured.catch(() => undefined);
+    if (typeof captured === 'string' || Array.isArray(captured)) return undefined;
   }
   const present: [string, string][] = [];
   for (const [key, value] of Object.entries(captured))
@@ -42,7 +45,7 @@ export function withCaptured(call: string, captured: Metadata | undefined, own?:
     const valid = parseArgument(`${call}: metadata`, METADATA, { ...own });
     const key = faultyKeyOf(Object.entries(merged).filter(([each]) => !Object.hasOwn(valid, each)));
     throw new InvalidQueueArgumentException(
-      `${call}: captureMetadata() returned an invalid value for the key ${describe(key)}: ${(error as Error).message}`,
+      `${call}: the value that captureMetadata() returned for the key ${describe(key)} cannot be stored: ${(error as Error).message}`,
     );
   }
 }

@@ -50,6 +50,12 @@ describe.each([
   });
 });
 
+test('so does an option on a chain in a batch', async () => {
+  const { queue } = await boot(NOTES);
+  const push = async () => queue.batch([{ chain: [note], delay: 5_000 }]);
+  await expect(push).rejects.toThrow(mentions('delaySeconds', 'step'));
+});
+
 test.each([
   [{ pattern: '0 3 * * *' }, 'Use cron'],
   [{ every: 5_000 }, 'milliseconds'],
@@ -85,6 +91,17 @@ test('@InjectQueue() with the name of a queue says how to choose a queue', async
     constructor(@InjectQueue('mail') readonly queue: Queue) {}
   }
   await expect(boot([Signup])).rejects.toThrow(mentions('BullMQ', "@Job({ queue: 'mail' })"));
+});
+
+test('so does one on a parameter of handle(), and it advises no invalid name', async () => {
+  @Job()
+  class Signup {
+    @Handle()
+    handle(@InjectQueue('mail:send') _queue: Queue): void {}
+  }
+  const error = await boot(provideJobs(Signup)).catch((thrown) => thrown);
+  expect(error.message).toMatch(mentions('Signup', 'BullMQ', '@Job({ queue:'));
+  expect(error.message).not.toContain("queue: 'mail:send'");
 });
 
 test.each([

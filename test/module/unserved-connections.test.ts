@@ -78,6 +78,20 @@ describe('a worker process', () => {
     expect([again.code, unserved(again.log)]).toEqual([0, []]);
   });
 
+  test('gives a flag that leaves each queue with its connection', async () => {
+    @Job({ connection: 'audit' })
+    class Audit extends Payment {}
+    const connections = { default: durable, ledger: durable, audit: durable };
+    @Module({
+      imports: [KinetisQueueModule.forRoot({ connections })],
+      providers: [Journal, ...provideJobs(Note, Payment, Audit)],
+    })
+    class AppModule {}
+    const run = start(AppModule, ['--queue=ledger/payments,default', '--max-time=0.01']);
+    await run.ended;
+    expect(unserved(run.log)).toMatchObject([{ msg: expect.stringContaining(`${BOTH},audit`) }]);
+  });
+
   test.each([
     ['it serves', provideJobs(Note, Payment), [BOTH], durable],
     ['no job names', provideJobs(Note), [], durable],

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { InvalidQueueArgumentException, type JobBody } from '../../lib/contract/index.js';
 import { Job } from '../../lib/jobs/index.js';
 import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
@@ -47,15 +47,28 @@ describe('captured metadata', () => {
     await expect(pushing).rejects.toThrow(/captureMetadata.*"tenant"/);
   });
 
-  it.each([Promise.resolve({ tenant: 'acme' }), new Map([['tenant', 'acme']]), 'acme'])(
+  it.each([Promise.resolve({ tenant: 'acme' }), new Map([['tenant', 'acme']]), 'acme', new Set(['acme'])])(
     'warns once of %o, whose keys would be lost',
     async (captured) => {
-      const { queue, reporter } = capturing(captured);
+      const { queue, stored, reporter } = capturing(captured);
       await queue.push(new Send('a'));
       await queue.push(new Send('a'));
       expect(reporter.warn.mock.calls.map(([text]) => text)).toEqual([
         expect.stringContaining('captureMetadata'),
       ]);
+      expect(stored()).toEqual([{}, {}]);
     },
   );
+
+  it('does not leave the rejection of an async function unhandled', async () => {
+    const reporter = { warn: vi.fn(), error: vi.fn() };
+    const captureMetadata = () => Promise.reject(new Error('There is no tenant.'));
+    const queue = queuesOver({ default: new StoringBackend() }, { captureMetadata, reporter }).default;
+    const onUnhandled = vi.fn();
+    process.once('unhandledRejection', onUnhandled);
+    onTestFinished(() => void process.off('unhandledRejection', onUnhandled));
+    await queue.push(new Send('a'));
+    await new Promise(setImmediate);
+    expect(onUnhandled).not.toHaveBeenCalled();
+  });
 });

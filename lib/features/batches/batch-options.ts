@@ -3,7 +3,7 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { describeType } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { BOOLEAN, must, positive } from '../../internal/options.js';
-import { isJob, type JobInstance, type PushableJob } from '../../jobs/index.js';
+import { adviceForOption, isJob, type JobInstance, type PushableJob } from '../../jobs/index.js';
 import {
   assertChainLength,
   assertJobCount,
@@ -212,10 +212,12 @@ function parseLinks(call: string, entry: BatchEntry<PushableJob>, defaults: Push
   assertChainLength(call, links.length, MAX_TEMPLATE_BYTES);
   if (links.length === 0) throw invalid(`${call}: chain must be an array of at least one job.`);
   const other = Object.keys(entry).find((key) => key !== 'chain');
-  if (other !== undefined)
+  if (other !== undefined) {
+    const spelling = OPTION_NAMES.includes(other) ? '' : adviceForOption(other, OPTION_NAMES);
     throw invalid(
-      `${call}: a chain cannot have the option "${other}". Set it on a step, as in { job, ${other} }.`,
+      `${call}: a chain cannot have the option "${other}".${spelling} Set options on a step, as in { job, maxAttempts: 3 }.`,
     );
+  }
   return requestsOfChain(`${call}.chain`, links, defaults) as [PushRequest, ...PushRequest[]];
 }
 

@@ -251,11 +251,16 @@ class WorkerProcess {
       return !served.includes(connection) && delivers && (!durable || named.includes(connection));
     });
     // The connections of `QueueWorkers` stay out of the flag, which would give them a second worker.
-    const names = [...connectionsOf(this.#given), ...unserved.map(({ name }) => name)].join();
+    const names = [...connectionsOf(this.#given), ...unserved.map(({ name }) => name)];
+    // A queue without a connection belongs to the first of the flag, and must keep its connection.
+    const first = this.#given.queues?.some((queue) => !queue.includes('/'))
+      ? [connectionOf(this.#given).split(',')[0]]
+      : [];
+    const list = [...new Set([...first, ...names])].join();
     for (const connection of unserved) {
       const remedy = this.#given.once
         ? `start another worker with --connection=${connection.name}`
-        : `pass --connection=${names}, or set QUEUE_CONNECTION_NAME to that list`;
+        : `pass --connection=${list}, or set QUEUE_CONNECTION_NAME to that list`;
       warnOfUnserved(this.#log, connection, remedy);
     }
   }

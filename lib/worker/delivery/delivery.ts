@@ -264,11 +264,10 @@ export class Delivery implements HeldDelivery {
   }
 
   verdictOn(error: unknown): Verdict | Promise<Verdict> {
-    const { connection, postponements } = this.#context;
     return verdictOnError(this, error, {
       interruption: this.timeout === null ? this.#abort.interruption : null,
-      capabilities: connection.backend.capabilities,
-      postponements,
+      capabilities: this.#context.connection.backend.capabilities,
+      postponements: this.#context.postponements,
       hasWorkerFor: (job) => this.#feature('hasWorkerFor')?.hasWorkerFor?.(job),
       onForcedStop: (listener) => (this.isForcedToStop ? listener() : (this.#abort.onStop = listener)),
     });
@@ -292,7 +291,7 @@ export class Delivery implements HeldDelivery {
   }
 
   async #send(verdict: Verdict): Promise<void> {
-    const { having, reporter, sender, slots } = this.#context;
+    const { having, postponements, reporter, sender, slots } = this.#context;
     for (let index = 0; index < having.afterRun.length; index += 1) {
       const returned = having.afterRun[index]?.afterRun?.(this, verdict);
       verdict = (returned instanceof Promise ? await returned : returned) ?? verdict;
@@ -305,7 +304,7 @@ export class Delivery implements HeldDelivery {
     const sending = sender.send(this, verdict, () => slots.settlementFailed(this));
     slots.settlementSent(this, verdict);
     const result = await sending;
-    if (verdict.action === 'postpone') this.#context.postponements.settled(this.job, this.startedAt);
+    if (verdict.action === 'postpone') postponements.settled(this.job, this.startedAt);
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
     if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
     if (this.ack?.isApplied === false) {
