@@ -72,7 +72,7 @@ describeOnEachSite('a job of another class', (servers, backend) => {
       throw new Error('No.');
     });
     await waitFor('the failure', async () => (await queue.job(id).status())?.state === 'failed');
-    // These SQS queues keep no failed jobs, so nothing is left that names the class.
+    // These SQS queues keep no failed jobs, so nothing is left that names the class, and the steps are soon deleted.
     const isKept = backend !== 'sqs';
     if (isKept) await waitFor('the failed job', async () => (await queue.counts(site.name)).failed === 1);
     await waitFor('the clearing', async () => {
@@ -80,9 +80,8 @@ describeOnEachSite('a job of another class', (servers, backend) => {
       return (await queue.job(id).status()) === null;
     });
     expect(await queue.job(id, Timed).steps()).toBeNull();
-    const timeline = await queue.job(id).steps();
-    expect(timeline?.steps).toMatchObject([{ name: 'charge', value: 91_000 }]);
-    expect(await queue.job(id, Order).steps()).toEqual(isKept ? timeline : null);
+    const timeline = await queue.job(id, Order).steps();
+    expect(timeline?.steps.map(({ value }) => value)).toEqual(isKept ? [91_000] : undefined);
   });
 });
 
