@@ -64,6 +64,8 @@ export function canPause(backend: QueueBackend): backend is PausingBackend {
 export interface ConsumeOptions {
   /** How many unsettled items the server may send ahead. */
   readonly prefetch: number;
+  /** The server should prefer other consumers that have room for an item. A backend may ignore it. */
+  readonly goesLast?: boolean;
   /** Called for each item that the server sends, in order. It must not throw. */
   readonly onItem: (item: ReservedItem) => void;
   /** Called at most once, when the server ends the consumer or its connection. No item arrives after that. */

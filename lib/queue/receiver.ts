@@ -55,6 +55,8 @@ export interface PollResult {
 export interface ConsumerOptions {
   /** How many unsettled deliveries the server may send. */
   readonly prefetch: number;
+  /** See `ConsumeOptions`. */
+  readonly goesLast?: boolean;
   /** Receives each item and must not block. `arrivedAt` is a `performance.now()` time. */
   readonly take: (result: ReserveResult, arrivedAt: number) => void;
   /**
@@ -150,7 +152,7 @@ export class Receiver {
 
   /** Opens a consumer. Items are passed on in the order of their arrival, even if one must be settled first. */
   async consume(backend: ConsumingBackend, queue: string, options: ConsumerOptions): Promise<Consumption> {
-    const { prefetch, take, ended } = options;
+    const { prefetch, goesLast, take, ended } = options;
     let hasEnded = false;
     const end = (error: unknown): void => {
       if (hasEnded) return;
@@ -165,7 +167,12 @@ export class Receiver {
       };
       previous = previous.then(accept).catch(end);
     };
-    const consumption = await backend.consume(queue, { prefetch, onItem, onLost: end });
+    const consumption = await backend.consume(queue, {
+      prefetch,
+      onItem,
+      onLost: end,
+      ...(goesLast && { goesLast }),
+    });
     return {
       async stop() {
         await consumption.stop();

@@ -308,7 +308,7 @@ export class QueueWorker {
 
   async #fetchAndDrain(): Promise<WorkerResult> {
     const { connection, options, features, postponements } = this.#context;
-    const limits = new RunLimits(options, postponements);
+    const limits = new RunLimits(options, postponements.pace);
     const isolated = IsolatedJobs.of(this.#context, this.#stopped.signal, {
       waiting: () => waiting.all(),
       expire: () => waiting.expire(),
@@ -330,7 +330,7 @@ export class QueueWorker {
       ...parts,
       connection,
       limits,
-      postponements,
+      pace: postponements.pace,
       waiting,
       features,
       signal: this.#stopping.signal,
@@ -370,7 +370,7 @@ export class QueueWorker {
     const delivery = new Delivery(this.#context, job, reservedAt);
     delivery.onFree = onFree;
     this.#received += 1;
-    if (delivery.definition !== null) this.#context.postponements.received(job);
+    if (delivery.definition !== null) this.#context.postponements.pace.received(job);
     this.#watchdog.watch(delivery);
     return delivery;
   }

@@ -63,6 +63,29 @@ describe('services that share a queue', () => {
     await Promise.all([billing.client.close(), mailer.client.close()]);
   });
 
+  it("run a backlog at nearly the right worker's speed, on a server whose delays are whole seconds", async () => {
+    const { jobs: memory } = await memoryServers();
+    const jobs = wrap(memory, {
+      capabilities: { ...memory.capabilities, delayGranularitySeconds: 1 },
+      settle: (all) =>
+        memory.settle(
+          all.map((each) =>
+            each.delaySeconds ? { ...each, delaySeconds: Math.ceil(each.delaySeconds) } : each,
+          ),
+        ),
+    });
+    const servers = { jobs, state: jobs };
+    const billing = await service(servers, Invoice, { handle: () => sleep(300) });
+    const mailer = await service(servers, Mail);
+
+    await billing.push(Invoice, range(40));
+
+    expect(await msUntil(waitFor('the invoices', () => billing.ran.length === 40))).toBeLessThan(
+      2 * 40 * 300,
+    );
+    await Promise.all([billing.client.close(), mailer.client.close()]);
+  });
+
   it('run their backlogs at nearly their own speed while both are busy', async () => {
     const servers = await memoryServers();
     const options = { handle: () => sleep(20), features: { intercept: settlesIn(1) } };

@@ -89,7 +89,7 @@ export async function openConsumer(
   session: Session,
   redeliveries: Redeliveries,
   queue: string,
-  { prefetch, onItem, onLost }: ConsumeOptions,
+  { prefetch, goesLast, onItem, onLost }: ConsumeOptions,
 ): Promise<Consumption> {
   const { queuePrefix, confirmTimeoutMs } = session.settings;
   const deliveries = await session.openDeliveryChannel();
@@ -122,7 +122,7 @@ export async function openConsumer(
   let consumerTag: string;
   try {
     await within(confirmTimeoutMs, channel.prefetch(Math.min(prefetch, MAX_PREFETCH)));
-    consuming = channel.consume(name, take, { noAck: false });
+    consuming = channel.consume(name, take, { noAck: false, ...(goesLast && { priority: -1 }) });
     ({ consumerTag } = await within(confirmTimeoutMs, consuming));
   } catch (error) {
     reportsLoss = false;

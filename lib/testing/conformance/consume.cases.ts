@@ -61,6 +61,20 @@ export const consumeCases = [
     });
     await session.expectNothing('all jobs were acked');
   }),
+  consumeCase('a consumer that goes last gets what the others have no room for', async (session) => {
+    const last = new Inbox<ReserveResult>('an item of the last consumer', session.waitMs);
+    await consuming(session, 1, async (inbox, _, ends) => {
+      const options = { prefetch: 1, goesLast: true, take: last.put, ended: ends.put };
+      const consumption = await session.connection.consume(session.queue, options);
+      try {
+        await session.pushAll(['a', 'b']);
+        const jobs = [jobOf(await inbox.next()), jobOf(await last.next())];
+        for (const job of jobs) await session.settler.ack(job);
+      } finally {
+        await consumption.stop();
+      }
+    });
+  }),
   consumeCase('never more come than the prefetch, until one is settled', async (session) => {
     await session.pushAll(['a', 'b', 'c', 'd']);
     await consuming(session, 2, async (inbox) => {

@@ -214,7 +214,7 @@ export class Delivery implements HeldDelivery {
     this.#assertMayStart();
     const instance = rebuild(this.definition, this.job);
     this.instance = instance;
-    this.#context.postponements.rebuilt();
+    this.#context.postponements.pace.rebuilt();
     if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
     const around = this.aroundHandler;
     if (around !== undefined)

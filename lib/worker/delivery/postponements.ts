@@ -1,6 +1,7 @@
 // Old and new code run together during a deploy, so a job that one worker cannot rebuild waits for another (ADR 0013).
 import { nowOn, type QueueBackend, type QueuedJob, UNSTARTED_MARK } from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
+import { PostponementPace } from './postponement-pace.js';
 
 /** The longest delay. It is also the unit of `graceRounds`, which every release reads as the time that a job has waited. */
 const ROUND_SECONDS = 30;
@@ -9,14 +10,6 @@ const SHARE_OF_WAIT = 0.05;
 /** How long a job waits at most while a live worker has its class. */
 const LONGEST_GRACE_SECONDS = 24 * 3_600;
 
-/** Jobs that come back again and again may take this share of the worker's time. Their reserves take about as much again. */
-const SHARE_OF_TIME = 1 / 8;
-/** A longer postponement met an outage, and says nothing about the next ones. */
-const LONGEST_COST_MS = 250;
-
-const HESITATION = { meanMs: 100, forMs: 60_000, ofIdleTime: 1 / 10 };
-const EAGER_POLLS = { shortestMs: 10, ofElapsed: 1 / 20 };
-
 const MAX_REMEMBERED = 20_000;
 const REMEMBERED_MS = 600_000;
 /** The transitions of about 40 deliveries. */
@@ -24,6 +17,11 @@ const MANY_TRANSITIONS = 80;
 
 const LOG_INTERVAL_MS = 60_000;
 const MAX_LOGGED_NAMES = 20;
+
+interface Options {
+  readonly schemaGraceSeconds: number;
+  readonly concurrency: number;
+}
 
 /** What a worker remembers of its last delivery of a job that it could not rebuild. */
 interface Seen {
@@ -49,66 +47,31 @@ export function postponementSeconds(waitedSeconds: number): number {
  * longer, and never shorter.
  */
 export class Postponements {
+  readonly pace: PostponementPace;
   readonly #backend: QueueBackend;
-  readonly #options: { readonly schemaGraceSeconds: number };
+  readonly #options: Options;
   /** By job id, least recently seen first. */
   readonly #seen = new Map<string, Seen>();
-  #tookOverAt = -Infinity;
-  #postponedAt = -Infinity;
-  #rebuiltAt = -Infinity;
-  /** No job that is postponed now comes back before this `performance.now()` time. */
-  #spacedUntil = 0;
   readonly #loggedNames = new Set<string>();
   #logsAgainAt = 0;
 
-  constructor(backend: QueueBackend, options: { readonly schemaGraceSeconds: number }) {
+  constructor(backend: QueueBackend, options: Options) {
+    this.pace = new PostponementPace(options, ROUND_SECONDS * 1_000);
     this.#backend = backend;
     this.#options = options;
   }
 
-  /**
-   * How long the next poll may wait. A SQL server does not announce a job that becomes due, so it goes to whoever polls first.
-   * After this worker has got a job that another one postponed, it polls more often for a while, to be the first for the rest.
-   */
-  get pollMs(): number {
-    const { shortestMs, ofElapsed } = EAGER_POLLS;
-    return Math.max(shortestMs, (performance.now() - this.#tookOverAt) * ofElapsed);
+  /** Resolves with the verdict when it is time to send it. */
+  whenDue(job: QueuedJob, verdict: Verdict): Verdict | Promise<Verdict> {
+    const wasPostponed = job.header.graceRounds % UNSTARTED_MARK > 0 || this.#hasReturned(job);
+    const { freeDeferral, delayGranularitySeconds } = this.#backend.capabilities;
+    if (!freeDeferral || !wasPostponed) return verdict;
+    return this.pace.holdJob(delayGranularitySeconds * 1_000)?.then(() => verdict) ?? verdict;
   }
 
-  /**
-   * How long the worker lets the others go first when it is woken. Idle workers race for a job that becomes due, and the one that
-   * is nearest to the server could win every time. So a worker that has lately postponed a job hesitates. Its own
-   * jobs may each wait for the one before, so it hesitates only for a small part of the time since it last started one.
-   */
-  readonly hesitationMs = (): number => {
-    const { meanMs, forMs, ofIdleTime } = HESITATION;
-    const now = performance.now();
-    if (now - this.#postponedAt >= forMs) return 0;
-    return Math.floor(Math.min(meanMs, (now - this.#rebuiltAt) * ofIdleTime) * (0.5 + Math.random()));
-  };
-
-  /** Call when the worker has received a job whose class it has. */
-  received({ header }: QueuedJob): void {
-    if (header.graceRounds % UNSTARTED_MARK > 0) this.#tookOverAt = performance.now();
-  }
-
-  /** Call when the worker could rebuild a job. */
-  rebuilt(): void {
-    this.#rebuiltAt = performance.now();
-  }
-
-  /**
-   * Call when the server has answered a postponement. A postponed job keeps its place at the head of its queue, where many of them
-   * could take all of this worker's time. So the time that one took delays the return of the next ones. Deliveries that overlap
-   * count once. A job's first postponement is free, because most jobs then go to a worker that has their class.
-   */
-  settled({ id }: QueuedJob, startedAt: number): void {
-    const now = performance.now();
-    const costMs = Math.min(now - Math.max(startedAt, this.#postponedAt), LONGEST_COST_MS);
-    this.#postponedAt = now;
-    if (!this.#seen.get(id)?.waitedSeconds) return;
-    const until = Math.max(this.#spacedUntil, now) + costMs / SHARE_OF_TIME;
-    this.#spacedUntil = Math.min(until, now + ROUND_SECONDS * 1_000);
+  /** Call when the server has answered a postponement. */
+  settled(job: QueuedJob, startedAt: number): void {
+    this.pace.settled(startedAt, this.#hasReturned(job));
   }
 
   /** Returns null after the job's grace. */
@@ -157,6 +120,11 @@ export class Postponements {
     };
   }
 
+  /** Whether this worker had postponed the job before its last delivery too. */
+  #hasReturned({ id }: QueuedJob): boolean {
+    return (this.#seen.get(id)?.waitedSeconds ?? 0) > 0;
+  }
+
   #recall(
     { id, header }: QueuedJob,
     { rounds, runs }: Pick<Seen, 'rounds' | 'runs'>,
@@ -192,7 +160,7 @@ export class Postponements {
   #delaySeconds(waitedSeconds: number): number {
     // The jitter spreads a backlog, so that a worker with the class finds a due job whenever it has a free slot.
     const jitteredMs = postponementSeconds(waitedSeconds) * 1_000 * (1 - Math.random() / 2);
-    return Math.ceil(Math.max(jitteredMs, this.#spacedUntil - performance.now())) / 1_000;
+    return Math.ceil(Math.max(jitteredMs, this.pace.spacingMs)) / 1_000;
   }
 
   #mayLog(name: string, now: number): boolean {

@@ -56,7 +56,7 @@ export function wasRequeued({ header, attempts, deferrals }: QueuedJob): boolean
   return header.serial > 2 * (attempts + deferrals);
 }
 
-/** The retry policy: decides what happens to a job that threw. It waits only for an async backoff, and for `hasWorkerFor`. */
+/** The retry policy: decides what happens to a job that threw. It waits only for an async backoff, and for a postponement. */
 export function verdictOnError(
   delivery: HeldDelivery,
   error: unknown,
@@ -78,8 +78,9 @@ export function verdictOnError(
   const postponed = postponements.withinGrace(job, notRebuilt);
   // Workers report only the names of their classes, and not their arguments.
   const asking = postponed === null && definition === null ? hasWorkerFor(job) : undefined;
-  if (asking === undefined) return postponed ?? giveUp();
-  return asking.then((has) => (has && postponements.beyondGrace(job, notRebuilt)) || giveUp());
+  const conclude = (verdict: Verdict | null) => (verdict ? postponements.whenDue(job, verdict) : giveUp());
+  if (asking === undefined) return conclude(postponed);
+  return asking.then((has) => conclude(has ? postponements.beyondGrace(job, notRebuilt) : null));
 }
 
 /** The middleware of another application may reject a job of an unknown class in any way. That says nothing about the job. */

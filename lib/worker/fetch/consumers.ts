@@ -82,6 +82,7 @@ export class Consumers {
 
   onFree(): void {
     const now = performance.now();
+    if (this.#hasOutdatedPriority) this.#sources.wake();
     if (this.#sources.all.some((source) => source.needsPoll(now))) this.#sources.wakeBy(this.#nextRoundAt);
   }
 
@@ -104,6 +105,13 @@ export class Consumers {
 
   get #hasConsumers(): boolean {
     return this.#sources.all.some(hasConsumer);
+  }
+
+  /** A consumer's priority is fixed. A new consumer would not count the jobs that are here, so only an idle worker replaces one. */
+  get #hasOutdatedPriority(): boolean {
+    const { slots, waiting, pace } = this.#context;
+    const isIdle = slots.size + waiting.size === 0;
+    return isIdle && this.#sources.all.some(({ consumer }) => consumer?.goesLast === !pace.givesWay);
   }
 
   get #isNearLimit(): boolean {
@@ -190,7 +198,7 @@ export class Consumers {
     const { slots, waiting } = this.#context;
     const { all } = this.#sources;
     const now = performance.now();
-    if (this.#isNearLimit) return all;
+    if (this.#isNearLimit || this.#hasOutdatedPriority) return all;
     if (this.#only !== null) return all.filter((source) => this.#needsResizing(source, now));
     if (slots.free <= 0 && now - this.#startedJobAt > BUSY_MS) return all;
     // Well before its jobs are requeued, so that they do not come straight back.

@@ -256,7 +256,7 @@ export class Poller {
       );
     if (chunks !== undefined) poll.limit = chunks.maxItems;
     const onWait = (isWaiting: boolean): boolean => (poll.isWaiting = isWaiting);
-    const { hesitationMs } = this.#context.postponements;
+    const { hesitationMs } = this.#context.pace;
     const isRepeated = !options.once;
     const request = { limit, timeoutMs, signal, claimer, chunks, onWait, hesitationMs, isRepeated };
     if (group.length === options.queues.length)
@@ -298,7 +298,7 @@ export class Poller {
 
   /** A long poll that found nothing needs no reserve after it, and is repeated while a slot is free. Never rejects. */
   async #wait(group: Group): Promise<void> {
-    const { connection, limits, slots, postponements } = this.#context;
+    const { connection, limits, slots, pace } = this.#context;
     const { signal } = this.#waitsEnded;
     const first = group[0] as Source;
     const queues = namesOf(group);
@@ -309,7 +309,7 @@ export class Poller {
       do {
         const timeoutMs = this.#longPolls ? limits.longPollMs : Math.max(limits.pollMs, 1);
         result = await first.fetch(1, (limit) =>
-          connection.wait(queues, { limit, timeoutMs, signal }, postponements.hesitationMs),
+          connection.wait(queues, { limit, timeoutMs, signal }, pace.hesitationMs),
         );
       } while (
         result?.items.length === 0 &&

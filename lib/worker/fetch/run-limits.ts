@@ -7,11 +7,11 @@ const LONG_POLL_MARGIN_MS = 5_000;
 export class RunLimits {
   readonly #options: WorkerOptions;
   readonly #endsAt: number;
-  readonly #postponements: { readonly pollMs: number };
+  readonly #pace: { readonly pollMs: number };
   #taken = 0;
 
-  constructor(options: WorkerOptions, postponements: { readonly pollMs: number }) {
-    this.#postponements = postponements;
+  constructor(options: WorkerOptions, pace: { readonly pollMs: number }) {
+    this.#pace = pace;
     this.#options = options;
     this.#endsAt = performance.now() + options.maxTimeSeconds * 1_000;
   }
@@ -28,7 +28,7 @@ export class RunLimits {
 
   /** How long the next poll may wait. */
   get pollMs(): number {
-    const timeoutMs = Math.min(this.#options.pollTimeoutSeconds * 1_000, this.#postponements.pollMs);
+    const timeoutMs = Math.min(this.#options.pollTimeoutSeconds * 1_000, this.#pace.pollMs);
     return Math.min(timeoutMs, this.#endsAt - performance.now());
   }
 

@@ -2,7 +2,7 @@ import type { Consumption } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { ChunkedQueue } from '../chunks/chunked-queue.js';
 import type { Chunks } from '../chunks/chunks.js';
-import type { Postponements } from '../delivery/postponements.js';
+import type { PostponementPace } from '../delivery/postponement-pace.js';
 import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
@@ -20,7 +20,7 @@ export interface FetchContext {
   /** Null if the application has no isolated job. */
   readonly isolated: IsolatedJobs | null;
   readonly limits: RunLimits;
-  readonly postponements: Postponements;
+  readonly pace: PostponementPace;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
   /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
@@ -31,6 +31,7 @@ export interface FetchContext {
 interface Consumer {
   /** The part of the prefetch that exceeds the queue's concurrency. */
   readonly window: number;
+  readonly goesLast: boolean;
   readonly opening: Promise<Consumption | void>;
   /** Set once it is open, so that it can be stopped before any further settlement is sent. */
   consumption?: Consumption | void;
@@ -138,11 +139,12 @@ export class Source {
 
   /** Opens a consumer. All its errors go to `ended`. */
   async consume(window: number, take: FetchContext['start'], ended: (error: Error) => void): Promise<void> {
-    const { connection } = this.#context;
+    const { connection, pace } = this.#context;
+    const goesLast = pace.givesWay;
     const prefetch = Math.max(this.#concurrency, 1) + (this.hasIsolatedJobs ? 0 : window);
-    const opening = connection.consume(this.name, { prefetch, take, ended }).catch(ended);
+    const opening = connection.consume(this.name, { prefetch, goesLast, take, ended }).catch(ended);
     this.sample = NO_SAMPLE;
-    this.consumer = { window, opening };
+    this.consumer = { window, goesLast, opening };
     this.consumer.consumption = await opening;
   }
 
