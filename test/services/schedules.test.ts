@@ -242,6 +242,14 @@ describe('applications in virtual time', { tags: ['fast'] }, () => {
       expect([third.warnings, await site.clashes()]).toEqual([[], []]);
     });
 
+    it('is reported if its intervals count from different times', async () => {
+      const site = await sharedServer();
+      const fromBoot = () => [{ name: 'sync', everySeconds: 60, startAt: new Date(), job: cleanup.job }];
+      await site.process([Report], { declares: fromBoot() }).deploy();
+      await site.process([Report], { declares: fromBoot() }).deploy();
+      expect(await site.clashes()).toHaveLength(1);
+    });
+
     it.each(['a declaration', 'upsert()'])("is reported if %s replaces another's schedule", async (how) => {
       const site = await sharedServer();
       const billing = await site.process([Report]).deploy();

@@ -328,11 +328,12 @@ export class Monitoring implements WorkerFeature {
   /** `subject` begins the error. */
   async assertOn(subject: string): Promise<void> {
     if (await this.isOn()) return;
-    const { backend, description, hasStateStore } = this.#connection;
+    const { backend, description, hasStateStore, storedName } = this.#connection;
     const needsOther = !hasStateStore && !backend.capabilities.stateStore;
     throw new QueueConfigurationException(
       `${subject} needs monitoring, but no worker of ${description} has reported yet. Set ` +
-        `${settingOf(backend, 'monitoring', true)}, and start or restart the workers.` +
+        `${settingOf(backend, 'monitoring', true)}, and start or restart the workers. If they have it already, check that ` +
+        `their stored name is "${storedName}".` +
         (needsOther
           ? ` Also set ${settingOf(backend, 'stateStore')} to the name of a SQL or Redis connection.`
           : ''),

@@ -18,6 +18,7 @@ import {
   servedQueues,
 } from './deployment-record.js';
 import { classClashes, type NameClash, scheduleClashes } from './name-clashes.js';
+import type { TimingRule } from './timing.js';
 
 /** How often a process compares its names with those of the other deployments. */
 const COMPARE_MS = 60_000;
@@ -176,13 +177,20 @@ export class Deployments {
       )
       .sort(([a], [b]) => (a < b ? -1 : 1));
     const schedules = [...this.#schedules.declared.values()]
-      .map(({ name, definition, queue, rules: { cron, timeZone, everySeconds } }) => ({
+      .map(({ name, definition, queue, rules }) => ({
         name,
         job: definition.name,
         queue,
-        timing: cron === null ? `every ${everySeconds} seconds` : `at "${cron}" (${timeZone})`,
+        timing: inWords(rules),
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
     return jobs.length + schedules.length > 0 ? { jobs, schedules } : undefined;
   }
+}
+
+/** An interval counts from `startAt`, so two of the same length can have different due times. */
+function inWords({ cron, timeZone, everySeconds, startAt }: TimingRule): string {
+  if (cron !== null) return `at "${cron}" (${timeZone})`;
+  const from = startAt === undefined ? '' : ` from ${new Date(startAt).toISOString()}`;
+  return `every ${everySeconds} seconds${from}`;
 }
