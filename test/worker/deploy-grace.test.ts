@@ -226,6 +226,22 @@ test('a renamed class runs the jobs that were pushed under its alias', async () 
   expect(fixture.begun).toEqual(['a']);
 });
 
+test('where delays are whole seconds, postponed jobs do not all return in the same second', async () => {
+  class WholeSeconds extends ScriptedBackend {
+    override get capabilities() {
+      return { ...super.capabilities, delayGranularitySeconds: 1 };
+    }
+  }
+  const fixture = new WorkerFixture(new WholeSeconds(90, { now: () => 0 }), []);
+  const worker = fixture.worker();
+  for (let count = 0; count < 100; count += 1) {
+    await fixture.push('a');
+    await worker.processNext(0.001);
+  }
+  const seconds = fixture.backend.settlements.map(({ settlement }) => Math.ceil(settlement.delaySeconds));
+  expect(new Set(seconds)).toEqual(new Set([1, 2]));
+});
+
 /** As a broker that counts every delivery. */
 class NoFreeDeferral extends ScriptedBackend {
   constructor(readonly deliveries = 0) {

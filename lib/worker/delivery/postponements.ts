@@ -10,6 +10,9 @@ const SHARE_OF_WAIT = 0.05;
 /** How long a job waits at most while a live worker has its class. */
 const LONGEST_GRACE_SECONDS = 24 * 3_600;
 
+/** The share of jobs that wait one more unit of the backend's delays. */
+const SKIPS_A_TURN = 1 / 4;
+
 const MAX_REMEMBERED = 20_000;
 const REMEMBERED_MS = 600_000;
 /** The transitions of about 40 deliveries. */
@@ -160,7 +163,10 @@ export class Postponements {
   #delaySeconds(waitedSeconds: number): number {
     // The jitter spreads a backlog, so that a worker with the class finds a due job whenever it has a free slot.
     const jitteredMs = postponementSeconds(waitedSeconds) * 1_000 * (1 - Math.random() / 2);
-    return Math.ceil(Math.max(jitteredMs, this.pace.spacingMs)) / 1_000;
+    // A broker deals jobs out in turn. If they always returned in the same order, each could meet the wrong worker every time.
+    const skippedMs =
+      Math.random() < SKIPS_A_TURN ? this.#backend.capabilities.delayGranularitySeconds * 1_000 : 0;
+    return Math.min(Math.ceil(Math.max(jitteredMs + skippedMs, this.pace.spacingMs)) / 1_000, ROUND_SECONDS);
   }
 
   #mayLog(name: string, now: number): boolean {
