@@ -46,7 +46,7 @@ export class Consumers {
   #passed = 0;
   /** The only queue's consumer is being opened. */
   #isOpening = false;
-  /** Jobs from before a change still run. A new consumer would not count them, so even a single queue is polled first. */
+  /** Jobs from before a change of the options or the priority still run. A new consumer would not count them, so even a single queue is polled first. */
   #hasEarlierJobs = false;
   #nextRoundAt = 0;
   #startedJobAt = 0;
@@ -70,7 +70,9 @@ export class Consumers {
   /** Stops consumers, polls and opens consumers as needed, or waits until there is more to do. */
   async next(): Promise<void> {
     const { signal, waiting, slots } = this.#context;
-    await this.#stop(this.#unwanted());
+    const changesPriority = this.#hasOutdatedPriority;
+    await this.#stop(changesPriority ? this.#sources.all : this.#unwanted());
+    this.#hasEarlierJobs ||= changesPriority;
     // The other consumers kept delivering meanwhile.
     if (this.#sources.hasFailed || (this.#isNearLimit && this.#hasConsumers)) return;
     this.isFinished = this.#isNearLimit && waiting.size === 0;
@@ -107,11 +109,15 @@ export class Consumers {
     return this.#sources.all.some(hasConsumer);
   }
 
-  /** A consumer's priority is fixed. A new consumer would not count the jobs that are here, so only an idle worker replaces one. */
+  /** A consumer's priority is fixed, so it is replaced. That needs a backend that can be polled while earlier jobs run. */
+  get #goesLast(): boolean {
+    const { connection, pace } = this.#context;
+    return pace.givesWay && canConsumeSeveral(connection.backend);
+  }
+
   get #hasOutdatedPriority(): boolean {
-    const { slots, waiting, pace } = this.#context;
-    const isIdle = slots.size + waiting.size === 0;
-    return isIdle && this.#sources.all.some(({ consumer }) => consumer?.goesLast === !pace.givesWay);
+    const goesLast = this.#goesLast;
+    return this.#sources.all.some(({ consumer }) => consumer !== null && consumer.goesLast !== goesLast);
   }
 
   get #isNearLimit(): boolean {
@@ -198,7 +204,7 @@ export class Consumers {
     const { slots, waiting } = this.#context;
     const { all } = this.#sources;
     const now = performance.now();
-    if (this.#isNearLimit || this.#hasOutdatedPriority) return all;
+    if (this.#isNearLimit) return all;
     if (this.#only !== null) return all.filter((source) => this.#needsResizing(source, now));
     if (slots.free <= 0 && now - this.#startedJobAt > BUSY_MS) return all;
     // Well before its jobs are requeued, so that they do not come straight back.
@@ -305,7 +311,11 @@ export class Consumers {
     const { signal, waiting } = this.#context;
     if (signal.aborted || this.#isNearLimit || waiting.isPaused) return;
     const open = (source: Source): Promise<void> =>
-      source.consume(this.#wantedWindow, this.#receiver(source), this.#sources.fail);
+      source.consume(
+        { window: this.#wantedWindow, goesLast: this.#goesLast },
+        this.#receiver(source),
+        this.#sources.fail,
+      );
     await Promise.all(
       sources
         .filter((source) => !hasConsumer(source) && !source.needsPermits && !fillsChunks(source))

@@ -138,9 +138,12 @@ export class Source {
   }
 
   /** Opens a consumer. All its errors go to `ended`. */
-  async consume(window: number, take: FetchContext['start'], ended: (error: Error) => void): Promise<void> {
-    const { connection, pace } = this.#context;
-    const goesLast = pace.givesWay;
+  async consume(
+    { window, goesLast }: Pick<Consumer, 'window' | 'goesLast'>,
+    take: FetchContext['start'],
+    ended: (error: Error) => void,
+  ): Promise<void> {
+    const { connection } = this.#context;
     const prefetch = Math.max(this.#concurrency, 1) + (this.hasIsolatedJobs ? 0 : window);
     const opening = connection.consume(this.name, { prefetch, goesLast, take, ended }).catch(ended);
     this.sample = NO_SAMPLE;

@@ -33,8 +33,8 @@ export const rabbitMqMutants: SourceMutants = {
     patches: [
       code(
         'receive',
-        'channel.consume(name, take, { noAck: false })',
-        'channel.consume(name, take, { noAck: true })',
+        'channel.consume(name, take, { noAck: false,',
+        'channel.consume(name, take, { noAck: true,',
       ),
       code('delivery-channel', 'this.channel.ack(last, true)', '{}'),
       code(
