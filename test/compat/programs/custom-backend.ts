@@ -111,7 +111,7 @@ test.for([
   expect(await flow.results()).toEqual({ first: 3, second: 7 });
   const withSteps = await queue.push(new AddLater());
   await queue.job(withSteps).signal('amount', 6);
-  expect(await resultOf(withSteps)).toBe(6);
+  expect(await queue.job(String(withSteps), AddLater).result()).toBe(6);
   // A replacement needs this method, which backends have since 0.3.0.
   if ('findByKey' in specimen) {
     const replaced = await queue.push(new Add(0), { uniqueKey: 'one', delaySeconds: 3_600, track: true });
