@@ -221,6 +221,9 @@ class Simulation {
       if (type === 'schedule') await schedules.remove(event.jobs[0].name);
     }
     if (ledger.occurred.has('setLimits')) await admin.resetLimits('default');
+    // A slow worker may still be deleting records, and killing it now would be a fault.
+    const { workerLagMs } = ledger.settings;
+    if (isTidy && workerLagMs) await sleep(200 * workerLagMs);
     for (const days of isTidy ? [2, 70] : [70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
         this.#cluster.killAll();
