@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import {
   CLOCK,
   DeferJobException,
@@ -13,11 +13,18 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { Job, jobDefinition } from '../../lib/jobs/index.js';
+import { PostponementPace } from '../../lib/worker/delivery/postponement-pace.js';
 import type { QueueWorker } from '../../lib/worker/index.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
+
+// The spacing follows the real time that deliveries take, so it would lengthen the delays on a slow machine.
+beforeEach(() => {
+  const spacing = vi.spyOn(PostponementPace.prototype, 'spacingMs', 'get').mockReturnValue(0);
+  return () => spacing.mockRestore();
+});
 
 /** A memory backend whose time is moved by hand. */
 function fixtureWithClock() {
