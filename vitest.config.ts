@@ -32,6 +32,7 @@ export default defineConfig({
       'test/compat/**',
       'test/backends/orms/**',
       'test/recipes/**',
+      'test/programs/**',
     ],
     globalSetup: process.env['KINETIS_TEST_SERVER'] ? ['test/support/server-version.ts'] : [],
     setupFiles: ['test/support/setup.ts'],

@@ -1,6 +1,6 @@
 // What each test tier runs. A step returns `{ passed, failed }`, or null when the filters leave it nothing to do.
 import { randomInt } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { checkClients } from './check-clients.mjs';
@@ -16,6 +16,7 @@ import {
   checkPublishing,
 } from './check-package.mjs';
 import { sum } from './count-results.mjs';
+import { pack } from './package/pack.mjs';
 import { mustRun, root, run as runProgram, runNodeContained } from './run.mjs';
 import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
 import { checkCompatibility } from './test-compat.mjs';
@@ -83,6 +84,11 @@ async function checkTiers() {
   return repeated.length + failed === 0 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 };
 }
 
+async function installUnlessCurrent(cwd) {
+  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
+    await mustRun('npm', ['ci'], { cwd });
+}
+
 /** Installs the libraries of test/backends/orms unless they are current, and runs its tests. */
 async function ormTests(run) {
   // MariaDB and MySQL share their cases, so each needs its own run.
@@ -91,8 +97,7 @@ async function ormTests(run) {
     .filter((names) => names.length > 0);
   if (runs.length === 0) return null;
   const cwd = join(root, 'test/backends/orms');
-  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
-    await mustRun('npm', ['ci'], { cwd });
+  await installUnlessCurrent(cwd);
   // Generating a client needs no engine. Naming an existing file keeps Prisma from downloading one.
   const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
   for (const schema of readdirSync(join(cwd, 'prisma'))) {
@@ -109,12 +114,25 @@ async function ormTests(run) {
 async function recipeTests(run) {
   if (!run.backends.includes('postgres')) return null;
   const cwd = join(root, 'test/recipes');
-  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
-    await mustRun('npm', ['ci'], { cwd });
+  await installUnlessCurrent(cwd);
   // Some of the libraries need a newer Node. Its package gets the binary in an install script.
   if (!existsSync(join(cwd, 'node_modules/node/bin/node')))
     await mustRun('npm', ['rebuild', 'node', '--ignore-scripts=false'], { cwd });
   const vitestArguments = ['--config=test/recipes/vitest.config.ts', ...run.vitestArguments];
+  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+}
+
+/** Installs the tarball next to the programs of test/programs, and runs its tests. */
+async function programTests(run) {
+  if (!run.backends.includes('postgres')) return null;
+  const cwd = join(root, 'test/programs');
+  // The tarball of an earlier run has the same name and version, so npm might keep it.
+  rmSync(join(cwd, 'node_modules/@kinetis'), { recursive: true, force: true });
+  await installUnlessCurrent(cwd);
+  await ensureBuilt('lib');
+  const { tarball } = await pack(join(root, 'build'));
+  await mustRun('npm', ['install', '--no-save', tarball], { cwd });
+  const vitestArguments = ['--config=test/programs/vitest.config.ts', ...run.vitestArguments];
   return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
 }
 
@@ -220,6 +238,7 @@ export const TIERS = {
       'nest-new': general(checkGettingStarted),
       monorepo: general(checkMonorepo),
       recipes: recipeTests,
+      programs: programTests,
       'git-install': general(checkGitInstall),
       compat: general(() => checkCompatibility(['--release'])),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),
