@@ -1,16 +1,12 @@
 #!/usr/bin/env node
 import 'reflect-metadata';
+import { onStopSignals } from '../internal/signals.js';
 import { runCommand } from './run-command.js';
 
 const stop = new AbortController();
 
-/** The first signal lets the current batch finish. A second one exits at once. */
-function onSignal(): void {
-  if (stop.signal.aborted) process.exit(1);
-  stop.abort();
-}
-process.on('SIGINT', onSignal);
-process.on('SIGTERM', onSignal);
+// The first signal lets the current batch finish. A second one exits at once.
+onStopSignals(() => (stop.signal.aborted ? process.exit(1) : stop.abort()));
 
 // The reader closed the pipe, as `| head` does.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {

@@ -42,6 +42,8 @@ export interface IsolationOptions {
   readonly maxProcesses?: number;
   /** A child ends after this long without a job. Defaults to 60 seconds. */
   readonly idleSeconds?: number;
+  /** A child ends after this many jobs. With 1, each job gets a new process. Defaults to no limit. */
+  readonly maxJobsPerProcess?: number;
 }
 
 /**

@@ -20,9 +20,7 @@ const MAX_BIGINT_BITS = 16_384;
  */
 export function failureOf(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
   const redact = redactor(secrets);
-  // Redaction comes first, because a secret that was cut in two would not be found.
-  const clean = (text: string, maxLength: number): string =>
-    text.length > MAX_READ_LENGTH ? `(a string of length ${text.length})` : storable(redact(text), maxLength);
+  const clean = (text: string, maxLength: number): string => cleanText(text, maxLength, redact);
   try {
     const message = messageOfThrown(error, (text) => clean(text, MAX_MESSAGE_LENGTH));
     const stack = ['name', 'message'].some((key) => isLongList(read(error, key)))
@@ -38,6 +36,12 @@ export function failureOf(error: unknown, cause: FailureCause, secrets: readonly
     // Redaction can make a string longer than the engine allows.
     return { cause, error: typeof error, message: '(unreadable)', stack: null };
   }
+}
+
+/** Redacts a text and then shortens it, because a secret that was cut in two would not be found. */
+export function cleanText(text: string, maxLength: number, redact: (text: string) => string): string {
+  if (text.length > MAX_READ_LENGTH) return `(a string of length ${text.length})`;
+  return storable(redact(text), maxLength);
 }
 
 /** The name and the message of `failureOf()`, for a record of the state store. */
@@ -147,7 +151,7 @@ export function storable(text: string, maxLength: number): string {
 /** Cuts out the middle, because a message ends with its causes and a stack ends with its frames. */
 function shorten(text: string, maxLength: number): string {
   if (text.length <= maxLength) return text;
-  const tail = maxLength / 4;
+  const tail = Math.floor(maxLength / 4);
   return `${text.slice(0, maxLength - tail - 3)}...${text.slice(-tail)}`;
 }
 

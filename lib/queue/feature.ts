@@ -96,7 +96,8 @@ export interface Feature {
   hasWorkerFor?(job: QueuedJob): Promise<boolean>;
   /** These four answer the methods of `JobDelivery`. The first feature that has the hook is called. */
   onProgress?(delivery: HeldDelivery, value: unknown): Promise<void> | undefined;
-  onLog?(delivery: HeldDelivery, line: string): void;
+  /** `dropped` counts the lines before this one that the process of an isolated job has not sent. */
+  onLog?(delivery: HeldDelivery, line: string, dropped?: number): void;
   readResults?(delivery: HeldDelivery): Promise<object> | undefined;
   pauseFor?(call: string, queue: string, group: string | null, seconds: number): Promise<void>;
   /**
@@ -268,8 +269,8 @@ export type Verdict =
   | ({ readonly action: 'defer' } & Redelivery)
   /** The deployed version cannot rebuild the job, so it waits for a deploy. Spends no attempt. */
   | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
-  /** As if the job had never been delivered. */
-  | ({ readonly action: 'requeue' } & Redelivery)
+  /** As if the job had never been delivered. With `isInterrupted`, a stop signal has ended a program of the job. */
+  | ({ readonly action: 'requeue'; readonly isInterrupted?: true } & Redelivery)
   /** The job waits in the state store, which pushes it again. It is acked, but has not ended. With `isInterrupted`, no step asked to wait. */
   | ({ readonly action: 'park'; readonly isInterrupted?: true } & Redelivery)
   /** The job is cancelled. It is acked, and its chain ends. */

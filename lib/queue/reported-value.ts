@@ -9,6 +9,9 @@ import { redactor } from './failure-of.js';
 /** The limits in bytes of JSON. Progress is smaller, because every poll of a running job reads it. */
 const MAX_BYTES = { result: 256 * 1_024, progress: 16 * 1_024 } as const;
 
+/** How many of the last lines of a job's log are kept. */
+export const MAX_LOG_LINES = 200;
+
 const ADVICE = {
   result: 'Return plain objects and arrays, which may contain dates, bigints and buffers.',
   progress: 'Report JSON data or dates.',
@@ -25,7 +28,7 @@ export class EarlierResult {
   constructor(readonly stored: StoredResult) {}
 }
 
-/** Stands for what an isolated handler returned, if its process has found that it cannot be stored. */
+/** Stands for what an isolated handler returned, if its process has found that it cannot be stored. `copy` is for listeners. */
 export class UnstorableResult {
   constructor(
     readonly copy: unknown,

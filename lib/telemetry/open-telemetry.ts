@@ -1,4 +1,4 @@
-import { trace } from '@opentelemetry/api';
+import { metrics, trace } from '@opentelemetry/api';
 import { QueueConfigurationException, type QueueTelemetry } from '../contract/index.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { operationAttributes, SCOPE_NAME } from './attributes.js';
@@ -37,6 +37,14 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): QueueTelemetr
     startPushMany: (pushes) => startPushSpan(tracer, instruments(), pushes, true),
     startJob: (job, connection) => startJobSpan(tracer, instruments(), job, connection, settings),
     continueJob: (_job, carrier) => continueJobSpan(carrier),
+    async flush() {
+      const { tracerProvider, meterProvider } = settings;
+      const providers = [
+        tracerProvider ?? trace.getTracerProvider(),
+        meterProvider ?? metrics.getMeterProvider(),
+      ];
+      await Promise.allSettled(providers.map(forceFlush));
+    },
     startStep: (job, step) => startStepSpan(tracer, job, step),
     malformed({ queue, disposition }, connection) {
       const attributes = operationAttributes('process', connection, queue);
@@ -49,4 +57,10 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): QueueTelemetr
     startWorker: (connection, queues) =>
       settings.measureWatchedQueues ? gauges().observe(connection, queues) : undefined,
   };
+}
+
+/** The API has no way to flush, but the providers of the SDK do. The global tracer provider is a proxy for one of those. */
+async function forceFlush(provider: object): Promise<void> {
+  const given = provider as { getDelegate?(): object; forceFlush?(): Promise<void> };
+  await (given.getDelegate ? forceFlush(given.getDelegate()) : given.forceFlush?.());
 }

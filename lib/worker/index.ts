@@ -1,4 +1,5 @@
 export { expiryOf } from './delivery/expiry.js';
+export { StopSignal } from './delivery/stop-signal.js';
 export * from './health-server.js';
 export * from './inline-runner.js';
 export { ChildGuard, isIsolatedProcess } from './isolation/child-guard.js';

@@ -3,6 +3,7 @@ import type { JobEventFields, MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobDefinition, JobRegistry, ProviderRef } from '../jobs/index.js';
 import { DEFAULT_CONNECTION, type Feature, type HeldDelivery, type QueueConnection } from '../queue/index.js';
 import type { Postponements } from './delivery/postponements.js';
+import type { StopSignal } from './delivery/stop-signal.js';
 import type { ChildPool } from './isolation/child-pool.js';
 import type { WorkerLog, WorkerLogger } from './report/log.js';
 
@@ -58,6 +59,7 @@ export interface WorkerContext {
   readonly stopping: AbortSignal;
   /** Aborts when the worker has stopped. */
   readonly stopped: AbortSignal;
+  readonly stopSignal?: StopSignal | undefined;
   /** Whether the running jobs have only the shutdown timeout left. */
   isShuttingDown(): boolean;
   /** The deliveries that have a slot. */
@@ -87,6 +89,8 @@ export interface WorkerDependencies {
   readonly stopping?: AbortController | undefined;
   /** @internal Without it, isolated jobs run in this process, as tests need. */
   readonly children?: ChildPool | undefined;
+  /** @internal Without it, a program that a stop signal has ended fails its job. */
+  readonly stopSignal?: StopSignal | undefined;
   readonly telemetry: QueueTelemetry | null;
   readonly logger: WorkerLogger;
 }

@@ -119,8 +119,8 @@ export class QueueWorker {
     const reporter = new Reporter(dependencies, options.name, log);
     const shared = { options, log, reporter, postponements: new Postponements(backend, options) };
     const worker: WorkerContext = {
+      ...dependencies,
       ...shared,
-      registry,
       stopping: this.#stopping.signal,
       stopped: this.#stopped.signal,
       isShuttingDown: () => this.#shutdownTimer !== undefined,

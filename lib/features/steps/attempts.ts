@@ -133,6 +133,9 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
     if (stop !== undefined || error instanceof InvalidStepException) throw stop ?? error;
     // The worker asked the step to end, so the error says nothing about the step.
     if (delivery.signal.aborted) throw new Interruption('The job was asked to stop.');
+    const asking =
+      error instanceof DeferJobException ? undefined : session.parts.worker.stopSignal?.hasCaused(error);
+    if (asking && (await asking)) throw new Interruption('A stop signal has ended a program of the step.');
     const isUncertain =
       step.isUncertain ?? (error instanceof UnserializableResultException ? work.hasUndo : undefined);
     return await afterError(session, work, { ...step, isUncertain }, error);

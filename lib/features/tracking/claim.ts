@@ -80,6 +80,8 @@ export class Claim implements RecordWatcher<StatusView> {
   /** What steps add to the record at the end of the run. */
   extra: RunExtra | undefined;
 
+  /** Turns a `performance.now()` time into a date. */
+  readonly #clockOffsetMs = Date.now() - performance.now();
   #isAmongFailedJobs = false;
   #steps: Set<object> | undefined;
   readonly #run: string;
@@ -199,9 +201,13 @@ export class Claim implements RecordWatcher<StatusView> {
   }
 
   /** The next poll or the end of the run stores the line. */
-  log(line: string): void {
+  log(line: string, dropped: number): void {
     if (this.#hasEnded) return;
-    (this.#log ??= new LogTail(this.#taken?.log)).add(this.#delivery.job.attempts, this.#redactor()(line));
+    (this.#log ??= new LogTail(this.#taken?.log)).add(
+      this.#delivery.job.attempts,
+      this.#redactor()(line),
+      dropped,
+    );
     this.#isProgressStored = false;
   }
 
@@ -321,6 +327,10 @@ export class Claim implements RecordWatcher<StatusView> {
       log: this.#log?.stored(),
       runningSteps: this.#steps && [...this.#steps].slice(0, MAX_SHOWN_STEPS),
       claimMs: this.lengthMs,
+      // A run that only records the end of an earlier attempt keeps the start of that.
+      startedAt: this.job.body.completed
+        ? undefined
+        : Math.round(this.#delivery.startedAt + this.#clockOffsetMs),
     });
   }
 

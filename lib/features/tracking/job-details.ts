@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
-import { displayed, redactor, storable } from '../../queue/index.js';
+import { displayed, MAX_LOG_LINES, redactor, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import {
   type JobRecord,
@@ -13,7 +13,6 @@ import {
 } from './job-record.js';
 import { type JobStartHistory, STALLED, startHistoryOf } from './job-starts.js';
 
-const MAX_LINES = 200;
 const MAX_LINE_LENGTH = 1_000;
 const MAX_LOG_LENGTH = 16_384;
 const MAX_ARGS_BYTES = 256 * 1_024;
@@ -154,11 +153,13 @@ export class LogTail {
     this.#length = lines.reduce((sum, line) => sum + line[2].length, 0);
   }
 
-  add(attempt: number, redacted: string): void {
+  /** `dropped` counts the lines before this one that were never added. */
+  add(attempt: number, redacted: string, dropped = 0): void {
+    this.#dropped += dropped;
     const text = storable(redacted, MAX_LINE_LENGTH);
     this.#lines.push([Date.now(), attempt, text]);
     this.#length += text.length;
-    for (; this.#lines.length > MAX_LINES || this.#length > MAX_LOG_LENGTH; this.#dropped += 1)
+    for (; this.#lines.length > MAX_LOG_LINES || this.#length > MAX_LOG_LENGTH; this.#dropped += 1)
       this.#length -= this.#lines.shift()?.[2].length ?? 0;
   }
 

@@ -195,11 +195,17 @@ export function claimedByReserve(fresh: JobRecord, claim: ReserveClaim): JobReco
 }
 
 /** What a run reports while it has its claim. */
-export type RunReport = Pick<JobRecord, 'progress' | 'log' | 'runningSteps' | 'claimMs'>;
+export type RunReport = Pick<JobRecord, 'progress' | 'log' | 'runningSteps' | 'claimMs' | 'startedAt'>;
+
+/** A job that has waited for longer between its claim and its start, as for a child process, gets its true start. */
+const LATE_START_MS = 100;
 
 /** Any write renews a claim. A cancelled job keeps its claim until its handler has ended. */
-export function renewed(own: JobRecord, { progress, log = own.log, runningSteps, claimMs }: RunReport): Next {
-  const record = runningSteps === undefined ? own : { ...own, runningSteps };
+export function renewed(own: JobRecord, report: RunReport): Next {
+  const { progress, log = own.log, runningSteps, claimMs, startedAt = 0 } = report;
+  const isLate = own.state === 'running' && startedAt - (own.startedAt ?? Infinity) > LATE_START_MS;
+  const timed = isLate ? { ...own, startedAt } : own;
+  const record = runningSteps === undefined ? timed : { ...timed, runningSteps };
   if (record.state === 'cancelled') return { ...record, claimMs, log };
   if (record.state !== 'running') return undefined;
   return record.progress === progress && record.log === log ? record : { ...record, progress, log };

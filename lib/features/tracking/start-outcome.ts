@@ -19,5 +19,5 @@ export function startOutcomeOf(
   if (action === 'fail') return 'failed';
   if (abortReason instanceof LeaseLostException || error instanceof LeaseLostException) return 'lease-lost';
   if (action === 'retry') return 'failed';
-  return isForcedToStop && isShuttingDown ? 'shutdown' : 'requeued';
+  return (isForcedToStop || verdict.isInterrupted) && isShuttingDown ? 'shutdown' : 'requeued';
 }

@@ -149,9 +149,9 @@ export class TrackedRuns implements Feature {
     return RUN.get(delivery)?.claim.progress(value);
   }
 
-  onLog(delivery: HeldDelivery, line: string): void {
+  onLog(delivery: HeldDelivery, line: string, dropped = 0): void {
     const { track, class: name } = delivery.job.body;
-    if (track !== undefined && !track.isTemporary) return RUN.get(delivery)?.claim.log(String(line));
+    if (track !== undefined && !track.isTemporary) return RUN.get(delivery)?.claim.log(String(line), dropped);
     this.#connection.warnOnce(
       `Job ${name} calls delivery.log(), but its lines are not kept. Add \`track: true\` to the job.`,
     );

@@ -7,6 +7,7 @@ import {
   jobsOn,
   type LiveOptions,
   QueueWorker,
+  type StopSignal,
   watchedQueues,
   type WorkerDependencies,
   WorkerLog,
@@ -24,7 +25,7 @@ export interface WorkerHost {
   readonly connections: ConnectionDirectory;
   readonly settings: { readonly connections: readonly string[] };
   readonly jobs: Pick<WorkerDependencies, 'registry' | 'scopes'>;
-  readonly workers: { readonly runsJobs: boolean };
+  readonly workers: { readonly runsJobs: boolean; readonly stopSignal: StopSignal };
   /** Only a Nest application runs isolated jobs. */
   readonly children?: ChildPool;
   workerDependencies(options: { readonly joinsTransaction: boolean }): HostDependencies;
@@ -234,7 +235,8 @@ export function buildWorker(
     });
   }
   const dependencies = host.workerDependencies({ joinsTransaction: false });
-  return new QueueWorker({ ...dependencies, connection, logger, stopping, children: host.children }, options);
+  const shared = { stopping, children: host.children, stopSignal: host.workers.stopSignal };
+  return new QueueWorker({ ...dependencies, ...shared, connection, logger }, options);
 }
 
 /** `remedy` names the flag or the option, as in "pass --connection=default,ledger". */

@@ -15,6 +15,7 @@ import {
 import type { ConnectionDirectory } from '../../queue/index.js';
 import { callForChild, ChildPool } from '../../worker/index.js';
 import type { IsolationOptions } from '../queue-module-options.js';
+import { mainScript } from './main-script.js';
 
 const PATH = 'KinetisQueueModule: isolation';
 
@@ -25,6 +26,7 @@ const OPTIONS = strictOptions({
   entry: v.optional(must('the path or the file URL of a compiled file', v.custom<string | URL>(isFile))),
   maxProcesses: v.optional(integer(1), availableParallelism),
   idleSeconds: v.optional(positive('seconds'), 60),
+  maxJobsPerProcess: v.optional(integer(1)),
 } satisfies EntriesOf<IsolationOptions>);
 
 /** The pool starts no process, and does not look for its entry file, until an isolated job needs one. */
@@ -33,19 +35,25 @@ export function createChildPool(
   connections: ConnectionDirectory,
   isWorkerProcess: boolean,
 ): ChildPool {
-  const { entry, ...limits } = parseOptions(PATH, OPTIONS, options ?? {}, QueueConfigurationException);
+  const {
+    entry,
+    maxJobsPerProcess = Infinity,
+    ...limits
+  } = parseOptions(PATH, OPTIONS, options ?? {}, QueueConfigurationException);
   let file: string | undefined;
   return new ChildPool({
     ...limits,
+    maxJobsPerProcess,
     entry: () => (file ??= entryFile(entry, isWorkerProcess)),
     // The arguments of a web application are not the flags of a worker.
-    args: isWorkerProcess ? process.argv.slice(2) : [],
+    args: isWorkerProcess ? mainScript().args : [],
     backend: (call) => callForChild(connections, call),
   });
 }
 
 function entryFile(given: string | URL | undefined, isWorkerProcess: boolean): string {
-  const own = process.argv[1] === undefined ? null : findScript(process.argv[1]);
+  const { path: main } = mainScript();
+  const own = main === undefined ? null : findScript(main);
   if (given === undefined) {
     if (isWorkerProcess && own !== null) return own;
     throw new QueueConfigurationException(

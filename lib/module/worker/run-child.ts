@@ -1,4 +1,5 @@
 import { type INestApplicationContext, Logger } from '@nestjs/common';
+import { waitForRelay } from '../../internal/relay-lines.js';
 import { errorText } from '../../queue/index.js';
 import { ChildGuard, ChildRunner, parentChannel, type WorkerLog } from '../../worker/index.js';
 import type { GivenWorkerOptions } from '../configuration/worker-options.js';
@@ -22,6 +23,7 @@ export async function runChild(
 ): Promise<number> {
   const guard = new ChildGuard();
   const parent = parentChannel();
+  for (const stream of [process.stdout, process.stderr]) waitForRelay(stream);
   let app: INestApplicationContext;
   let runner: ChildRunner;
   try {
@@ -42,11 +44,11 @@ export async function runChild(
     };
     parent.notify('booted', countNestSchedules(app));
   });
-  await app
-    .close()
-    .catch((error: unknown) =>
-      log.worker('error', 'worker.close-failed', { error: errorText(error).message }),
-    );
+  const { telemetry } = queueApplicationOf(app).settings;
+  // An exporter that hangs must not keep the shutdown hooks from running. The worker limits the time of both.
+  for (const closing of await Promise.allSettled([(async () => telemetry?.flush?.())(), app.close()]))
+    if (closing.status === 'rejected')
+      log.worker('error', 'worker.close-failed', { error: errorText(closing.reason).message });
   return 0;
 }
 

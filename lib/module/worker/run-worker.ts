@@ -11,6 +11,7 @@ import {
   SchemaOutdatedException,
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
+import { onStopSignals } from '../../internal/signals.js';
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
@@ -41,6 +42,7 @@ import {
   workerNameOf,
 } from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
+import { mainScript } from './main-script.js';
 import { runChild } from './run-child.js';
 import { type ApplicationModule, WorkerDrain } from './shutdown-order.js';
 import { untilEmpty } from './until-empty.js';
@@ -72,7 +74,7 @@ export async function runWorker(module: ApplicationModule, options: RunWorkerOpt
 }
 
 async function run(module: ApplicationModule, options: RunWorkerOptions): Promise<number> {
-  const { argv = process.argv.slice(2), env = process.env } = options;
+  const { argv = mainScript().args, env = process.env } = options;
   let given: GivenWorkerOptions;
   try {
     const flags = readFlags(WORKER_OPTIONS, argv);
@@ -116,7 +118,6 @@ const LIVE_WITHIN_SECONDS = 90;
 const FORCED_END_MS = 3_500;
 /** How long providers may take to be destroyed after a forced stop. */
 const FORCED_CLOSE_MS = 1_000;
-const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
 /** One run of `runWorker()`, from creating the application to closing it. */
 class WorkerProcess {
@@ -147,15 +148,24 @@ class WorkerProcess {
   async run(): Promise<number> {
     const ended = new Promise<number>((resolve) => (this.#endNow = resolve));
     // Without its own listener, a process that is PID 1 in a container ignores these signals.
-    const onSignal = (signal: NodeJS.Signals): void =>
-      this.#stopped ? this.#force(signal) : this.#stop(signal);
-    for (const signal of SIGNALS) process.on(signal, onSignal);
+    const stopListening = onStopSignals((signal) =>
+      this.#stopped ? this.#force(signal) : this.#stop(signal),
+    );
+    process.on('exit', this.#onExit);
     try {
       return await Promise.race([this.#serve(), ended]);
     } finally {
-      for (const signal of SIGNALS) process.off(signal, onSignal);
+      stopListening();
+      process.off('exit', this.#onExit);
     }
   }
+
+  /** Some libraries exit on the signal that starts the shutdown, as Puppeteer does. The stack shows which one. */
+  readonly #onExit = (): void => {
+    const running = this.#worker?.status.jobs ?? [];
+    if (!this.#stopped || running.length === 0) return;
+    this.#log.worker('error', 'worker.exited', { running, stack: new Error('process.exit()').stack });
+  };
 
   async #serve(): Promise<number> {
     let app: INestApplicationContext | null = null;

@@ -1,5 +1,5 @@
 import { QueueConfigurationException } from '../../contract/index.js';
-import { isIsolatedProcess, type WorkerResult, type WorkerStatus } from '../../worker/index.js';
+import { isIsolatedProcess, StopSignal, type WorkerResult, type WorkerStatus } from '../../worker/index.js';
 import { buildWorker, type WorkerHost, type WorkerPlan } from './build-worker.js';
 import type { NestWorkerLogger } from './default-logger.js';
 import { ManagedWorker } from './running-worker.js';
@@ -7,6 +7,7 @@ import { ManagedWorker } from './running-worker.js';
 /** All workers of one application: those of its options or flags, and those that `QueueWorkers` has started. */
 export class WorkerGroup {
   readonly host: WorkerHost;
+  readonly stopSignal = new StopSignal();
   /** False under `recordQueues()` and in a child, where a worker accepts every call but takes no job. */
   runsJobs = !isIsolatedProcess();
   /** A worker was started, or the option says that this process has none. */
@@ -124,7 +125,9 @@ export class WorkerGroup {
     for (const { isStarted, ended } of this.#workers) if (isStarted) await ended;
   }
 
+  /** Nest does not tell its first shutdown hook about the signal, so every shutdown of the application counts as one. */
   async stop(): Promise<void> {
+    this.stopSignal.receive();
     this.#phase = 'closing';
     await Promise.all([...this.#workers].map((worker) => worker.drain()));
     await this.host.children?.close();

@@ -265,9 +265,9 @@ export class Delivery implements HeldDelivery {
 
   verdictOn(error: unknown): Verdict | Promise<Verdict> {
     return verdictOnError(this, error, {
+      ...this.#context,
       interruption: this.timeout === null ? this.#abort.interruption : null,
       capabilities: this.#context.connection.backend.capabilities,
-      postponements: this.#context.postponements,
       hasWorkerFor: (job) => this.#feature('hasWorkerFor')?.hasWorkerFor?.(job),
       onForcedStop: (listener) => (this.isForcedToStop ? listener() : (this.#abort.onStop = listener)),
     });
@@ -467,8 +467,8 @@ export class Delivery implements HeldDelivery {
     await this.#feature('onProgress')?.onProgress?.(this, value);
   }
 
-  onLog(line: string): void {
-    this.#feature('onLog')?.onLog?.(this, line);
+  onLog(line: string, dropped?: number): void {
+    this.#feature('onLog')?.onLog?.(this, line, dropped);
   }
 
   async readResults(): Promise<object> {

@@ -11,6 +11,7 @@ import { setDeadline } from '../../internal/deadline.js';
 import { type AsyncBackoff, type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import type { Postponements } from './postponements.js';
+import type { StopSignal } from './stop-signal.js';
 
 /** How long a worker waits for an async backoff function. */
 const BACKOFF_WAIT_SECONDS = 10;
@@ -22,6 +23,7 @@ interface Circumstances {
   /** See `Feature.hasWorkerFor`. */
   readonly hasWorkerFor: (job: QueuedJob) => Promise<boolean> | undefined;
   readonly onForcedStop: OnForcedStop;
+  readonly stopSignal?: StopSignal | undefined;
 }
 
 /** Registers a function that a forced stop of the worker calls. */
@@ -39,7 +41,10 @@ interface FailedAttempt {
 
 type Requeue = Extract<Verdict, { action: 'requeue' }>;
 
-export type RequeueOptions = Pick<Requeue, 'delaySeconds' | 'isResent' | 'refundsStart' | 'isRoutine'>;
+export type RequeueOptions = Pick<
+  Requeue,
+  'delaySeconds' | 'isResent' | 'refundsStart' | 'isRoutine' | 'isInterrupted'
+>;
 
 export const SUCCEED: Verdict = { action: 'succeed' };
 
@@ -56,7 +61,7 @@ export function wasRequeued({ header, attempts, deferrals }: QueuedJob): boolean
   return header.serial > 2 * (attempts + deferrals);
 }
 
-/** The retry policy: decides what happens to a job that threw. It waits only for an async backoff, and for a postponement. */
+/** The retry policy: decides what happens to a job that threw. It waits only for an async backoff, a postponement or a stop signal. */
 export function verdictOnError(
   delivery: HeldDelivery,
   error: unknown,
@@ -69,7 +74,15 @@ export function verdictOnError(
     return { action: 'defer', error, ...delay };
   }
   const notRebuilt = interruption === null ? whyNotRebuilt(delivery, error) : null;
-  if (notRebuilt === null) return verdictOnFailure(delivery, error, circumstances);
+  if (notRebuilt === null) {
+    const failure = (): Verdict | Promise<Verdict> => verdictOnFailure(delivery, error, circumstances);
+    const asking = interruption === 'lease-lost' ? undefined : circumstances.stopSignal?.hasCaused(error);
+    return (
+      asking?.then((isStop) =>
+        isStop ? requeue(error, { delaySeconds: 0, isInterrupted: true }) : failure(),
+      ) ?? failure()
+    );
+  }
 
   const giveUp = (): Verdict | Promise<Verdict> => {
     if (job.attempts >= maxAttempts) postponements.forget(job);

@@ -1,7 +1,10 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
+import { fstatSync } from 'node:fs';
 import { InvalidQueueArgumentException, type JobCrashReason } from '../../contract/index.js';
 import { endsWithin, setDeadline } from '../../internal/deadline.js';
+import { killProcessTrees } from '../../internal/process-tree.js';
+import { relayLines } from '../../internal/relay-lines.js';
 import { errorText } from '../../queue/index.js';
 import {
   Channel,
@@ -20,11 +23,12 @@ const BOOT_SECONDS = 120;
 const CLOSE_MS = 3_000;
 /** How long the last output of a dead child may take to arrive, and how much of it is searched for the cause. */
 const STDERR = { waitMs: 200, keptLength: 16_384 };
-/** A child leads its own process group. Ctrl-C then misses it, and a kill also ends the programs that its job has started. */
+/** A child leads its own process group, so Ctrl-C misses it and its programs. */
 const HAS_GROUPS = process.platform !== 'win32';
 /** With these options, a child would compete for the debugger's port or wait for a debugger. */
 const INSPECTOR_OPTION = /^--(inspect|debug)/;
 const INSPECTOR_OPTION_BEFORE_VALUE = /^--(inspect-port|debug-port|inspect-publish-uid)$/;
+const PORT_ADVICE = ' Its port is in use. Open ports only in the worker, as docs/guides/isolation.md shows.';
 
 /** How a child has ended. `description` continues the sentence "The process …". */
 export interface Exit {
@@ -38,7 +42,7 @@ export interface RunListener {
   onStarted(): void;
   readonly delivery: {
     onProgress(value: unknown): Promise<void>;
-    onLog(line: string): void;
+    onLog(line: string, dropped: number): void;
     extend(seconds: number): Promise<void>;
     pauseFor(call: string, group: string | null, seconds: number): Promise<void>;
     readResults(): Promise<object>;
@@ -51,6 +55,7 @@ export interface ChildOwner extends Pick<ParentMethods, 'backend' | 'retire'> {
   /** Returns the file that a child runs, or throws with advice. */
   entry(): string;
   readonly args: readonly string[];
+  readonly maxJobsPerProcess: number;
 }
 
 /** One child, as its worker sees it. It runs one job at a time. */
@@ -60,6 +65,9 @@ export class Child {
   /** It has ended, is ending, or has asked for no further job. */
   isRetired = false;
   wasEndedByWorker = false;
+  readonly #maxRuns: number;
+  /** The programs that it runs. After a crash, nothing else links those of other process groups to it. */
+  readonly #programs = new Set<number>();
   #process: ChildProcess | null = null;
   #channel: Channel<ChildMethods, ParentMethods> | null = null;
   #runs = 0;
@@ -69,6 +77,7 @@ export class Child {
   #onBoot: (boot: Boot) => void = () => undefined;
 
   constructor(owner: ChildOwner) {
+    this.#maxRuns = owner.maxJobsPerProcess;
     const cancelDeadline = setDeadline(BOOT_SECONDS * 1_000, () =>
       this.#onBoot({
         error: `The process was not ready after ${BOOT_SECONDS} s. Check that its entry file calls runWorker().`,
@@ -77,8 +86,9 @@ export class Child {
     this.booted = new Promise<Boot>((resolve) => (this.#onBoot = resolve)).finally(cancelDeadline);
     this.exited = this.#live(owner).then((exit) => {
       this.#exit = exit;
+      const advice = this.#stderr.includes('EADDRINUSE') ? PORT_ADVICE : '';
       this.#onBoot({
-        error: `The process ${exit.description} before runWorker() had started the application.`,
+        error: `The process ${exit.description} before runWorker() had started the application.${advice}`,
       });
       this.#current?.end(exit);
     });
@@ -94,6 +104,7 @@ export class Child {
 
   async run(request: RunRequest, listener: RunListener): Promise<RunOutcome | Exit> {
     const run = (this.#runs += 1);
+    this.isRetired ||= run >= this.#maxRuns;
     if (this.#exit !== null) return this.#exit;
     try {
       return await new Promise((resolve, reject) => {
@@ -120,6 +131,8 @@ export class Child {
   kill(): Promise<void> {
     this.isRetired = true;
     this.wasEndedByWorker = true;
+    if (this.pid !== undefined && this.#process?.exitCode === null && this.#process.signalCode === null)
+      killProcessTrees([this.pid]);
     this.#process?.kill('SIGKILL');
     return this.exited;
   }
@@ -130,15 +143,16 @@ export class Child {
       const child = (this.#process = start(owner.entry(), owner.args));
       this.#channel = new Channel(child);
       this.#channel.methods = this.#methods(owner);
+      relayLines(child.stdout, process.stdout);
+      relayLines(child.stderr, process.stderr);
       // The cause of a lack of memory is only ever written here.
       child.stderr?.on('data', (chunk: Buffer) => {
-        process.stderr.write(chunk);
         this.#stderr = (this.#stderr + chunk.toString('latin1')).slice(-STDERR.keptLength);
       });
       const closed = new Promise((resolve) => child.once('close', resolve));
       await once(child, 'exit');
       this.isRetired = true;
-      killGroup(child);
+      killProcessTrees([child.pid as number, ...this.#programs]);
       await endsWithin(STDERR.waitMs, closed);
       return { type: 'exit', ...causeOfExit(child, this.#stderr) };
     } catch (error) {
@@ -168,8 +182,11 @@ export class Child {
         this.isRetired = true;
         owner.retire();
       },
-      progress: async (run, value) => find(run)?.onProgress(value),
-      log: (run, line) => find(run)?.onLog(line),
+      program: (pid, isRunning) => void this.#programs[isRunning ? 'add' : 'delete'](pid),
+      report: async (run, { progress, lines, dropped }) => {
+        for (const [index, line] of lines.entries()) find(run)?.onLog(line, index === 0 ? dropped : 0);
+        if (progress !== undefined) await find(run)?.onProgress(progress);
+      },
       extend: (run, seconds) => get(run).extend(seconds),
       pauseFor: (run, ...args) => get(run).pauseFor(...args),
       results: async (run) => flowResultsOf(await get(run).readResults()),
@@ -180,14 +197,19 @@ export class Child {
 
 function start(entry: string, args: readonly string[]): ChildProcess {
   const nodeOptions = process.env['NODE_OPTIONS'];
+  // A process manager collects output from a socket, or by replacing `write()`, and needs whole lines. A pipe is inherited,
+  // because a program could not open a relay's socket as /dev/stdout.
+  const isCollected = Object.hasOwn(process.stdout, 'write') || fstatSync(1).isSocket();
+  // PM2 turns source maps on without an option.
+  const sourceMaps = process.sourceMapsEnabled ? ['--enable-source-maps'] : [];
   return fork(entry, args, {
-    execArgv: withoutInspector(process.execArgv),
+    execArgv: [...withoutInspector(process.execArgv), ...sourceMaps],
     env: {
       ...process.env,
       ...(nodeOptions && { NODE_OPTIONS: withoutInspector(nodeOptions.split(' ')).join(' ') }),
       [PARENT_VARIABLE]: String(process.pid),
     },
-    stdio: ['ignore', 'inherit', 'pipe', 'ipc'],
+    stdio: ['ignore', isCollected ? 'pipe' : 'inherit', 'pipe', 'ipc'],
     detached: HAS_GROUPS,
   });
 }
@@ -197,14 +219,6 @@ function withoutInspector(options: readonly string[]): string[] {
     (option, index) =>
       !INSPECTOR_OPTION.test(option) && !INSPECTOR_OPTION_BEFORE_VALUE.test(options[index - 1] ?? ''),
   );
-}
-
-function killGroup({ pid }: ChildProcess): void {
-  try {
-    if (HAS_GROUPS && pid !== undefined) process.kill(-pid, 'SIGKILL');
-  } catch {
-    // The child has left no process behind.
-  }
 }
 
 function causeOfExit({ exitCode, signalCode }: ChildProcess, stderr: string): Omit<Exit, 'type'> {

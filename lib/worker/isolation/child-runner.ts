@@ -1,16 +1,34 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { AsyncLocalStorage, createHook, executionAsyncResource } from 'node:async_hooks';
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import { JobReconstructionException, QueuedJob } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { cannotComplete, type JobDefinition, JobDelivery, rebuildJob, secretsOf } from '../../jobs/index.js';
-import { storedProgress, storedResult, TelemetryGuard } from '../../queue/index.js';
+import {
+  cleanText,
+  type Redact,
+  redactor,
+  storedProgress,
+  storedResult,
+  TelemetryGuard,
+} from '../../queue/index.js';
 import { throughMiddleware } from '../delivery/middleware.js';
 import { readable } from '../delivery/verdict.js';
 import type { WorkerDependencies } from '../options.js';
 import { errorFields, WorkerLog } from '../report/log.js';
-import { BYTES_IN_MB, type ChildGuard } from './child-guard.js';
+import type { ChildGuard } from './child-guard.js';
+import { MemoryForecast } from './memory-forecast.js';
 import type { FlowResult, ParentChannel, RunOutcome, RunRequest } from './protocol.js';
-import { pack, type Packed, unpack } from './transfer.js';
+import { ReportBuffer } from './report-buffer.js';
+import { type Packed, packError, packResult, unpack } from './transfer.js';
+
+const SENT_LATER = Promise.resolve();
+/** The worker shortens a line of the log further. */
+const MAX_LINE_LENGTH = 2_000;
+/** Async resources that can serve many jobs, such as the sockets of a pool. They keep the context of the job that has opened them. */
+const CONNECTIONS = new Set(['TCPWRAP', 'TLSWRAP', 'PIPEWRAP', 'UDPWRAP', 'HTTP2SESSION', 'MESSAGEPORT']);
+/** Marks those resources, and everything that their callbacks start. */
+const VIA_CONNECTION = Symbol('kinetis-queue:via-connection');
+const isViaConnection = (): boolean => VIA_CONNECTION in executionAsyncResource();
 
 interface Dependencies extends Omit<WorkerDependencies, 'connection'> {
   readonly parent: ParentChannel;
@@ -26,6 +44,7 @@ interface Run {
   readonly definition: JobDefinition | null;
   readonly log: WorkerLog;
   readonly controller: AbortController;
+  readonly reports: ReportBuffer;
   /** Only the first outcome counts. */
   end(outcome: RunOutcome): void;
 }
@@ -36,14 +55,16 @@ export class ChildRunner {
   /** The run whose code is executing, which may have ended long ago. */
   readonly #owner = new AsyncLocalStorage<Run>();
   readonly #logs = new Map<string, WorkerLog>();
+  readonly #memory = new MemoryForecast();
   #current: Run | null = null;
 
   constructor(dependencies: Dependencies) {
     this.#dependencies = dependencies;
-    dependencies.guard.watchCallbacks(() => {
-      const owner = this.#owner.getStore();
-      return owner !== undefined && owner !== this.#current;
-    });
+    createHook({
+      init: (_id, type, _trigger, resource) => {
+        if (CONNECTIONS.has(type) || isViaConnection()) Reflect.set(resource, VIA_CONNECTION, true);
+      },
+    }).enable();
     process.on('unhandledRejection', (error) => this.#onUnhandled(error, 'unhandledRejection'));
     process.on('uncaughtException', (error, origin) => this.#onUnhandled(error, origin));
   }
@@ -51,28 +72,32 @@ export class ChildRunner {
   async run(id: number, request: RunRequest): Promise<RunOutcome> {
     const { parent, registry, guard, inContext = (work) => work() } = this.#dependencies;
     const { queue, header, body, leaseSeconds, maxMemoryMb } = request;
-    const isTooLarge = (): boolean => maxMemoryMb !== undefined && memoryMb() > maxMemoryMb;
     if (request.confirmsStart) parent.notify('started');
-    if (isTooLarge()) return { type: 'tooLarge', memoryMb: memoryMb() };
+    const before = this.#memory.usage(maxMemoryMb);
+    // A job with another limit may have filled the process. A new process would not help the first job.
+    const hasRoom =
+      id === 1
+        ? before.residentMb <= (maxMemoryMb ?? 0)
+        : maxMemoryMb === undefined || this.#memory.hasRoomFor(body.class, maxMemoryMb, before);
+    if (!hasRoom) return { type: 'tooLarge', memoryMb: before.residentMb };
+    const log = this.#logOf(request);
+    const reports = new ReportBuffer(parent, id);
     const outcome = await new Promise<RunOutcome>((end, reject) => {
       const job = new QueuedJob({ queue, header, body, leaseSeconds, handle: null });
       const definition = registry.find(job.class);
-      const run = {
-        id,
-        request,
-        job,
-        definition,
-        log: this.#logOf(request),
-        controller: new AbortController(),
-        end,
-      };
+      const run = { id, request, job, definition, log, controller: new AbortController(), reports, end };
       this.#current = run;
-      guard.startJob(maxMemoryMb, definition?.timeoutSeconds ?? undefined);
+      guard.startJob(maxMemoryMb);
       inCleanContext(() => this.#owner.run(run, () => inContext(() => this.#handle(run)))).then(end, reject);
     });
     this.#current = null;
-    guard.endJob();
-    if (isTooLarge()) parent.notify('retire');
+    reports.flush();
+    const after = this.#memory.usage(maxMemoryMb);
+    this.#memory.noteJob(body.class, before, after, guard.peakMb);
+    if (outcome.type !== 'unhandled' && !this.#memory.hasRoomFor(body.class, maxMemoryMb, after)) {
+      log.worker('log', 'worker.child-retired', { childPid: process.pid, job: body.class, maxMemoryMb });
+      parent.notify('retire');
+    }
     return outcome;
   }
 
@@ -82,7 +107,7 @@ export class ChildRunner {
   }
 
   async #handle(run: Run): Promise<RunOutcome> {
-    const { scopes, middleware = [], telemetry } = this.#dependencies;
+    const { scopes, middleware = [], telemetry, guard } = this.#dependencies;
     const { job, definition, log, request, controller } = run;
     const hooks = new TelemetryGuard(telemetry, request.connection, (...args) => log.observerFailed(...args));
     const delivery = this.#deliveryOf(run);
@@ -100,9 +125,12 @@ export class ChildRunner {
         const span = hooks.continueJob(job, request.carrier);
         return (returned = await hooks.within(span, job, () => scope.handle(instance)));
       });
-      return outcomeOfResult(job, returned);
+      // The memory that a copy needs must not kill a job that has finished.
+      guard.endJob();
+      return outcomeOfResult(run, returned);
     } catch (error) {
-      return { type: 'threw', error: pack(readable(error)), isRebuilt };
+      guard.endJob();
+      return { type: 'threw', error: packError(readable(error), redactorOf(run)), isRebuilt };
     } finally {
       await scope
         .dispose()
@@ -114,11 +142,13 @@ export class ChildRunner {
 
   #deliveryOf(run: Run): JobDelivery {
     const { parent } = this.#dependencies;
-    const { id, job, log, controller } = run;
+    const { id, job, log, controller, reports } = run;
     const { connection, maxAttempts } = run.request;
-    // The worker redacts, because only it knows all secrets of the job.
+    // The worker redacts these values, and must not find them redacted already. A line is redacted here only before a cut.
     const progressOf = (value: unknown) =>
       job.body.track === undefined ? null : storedProgress(job.class, value, (text) => text);
+    const lineOf = (text: string): string =>
+      text.length > MAX_LINE_LENGTH ? cleanText(text, MAX_LINE_LENGTH, redactorOf(run)) : text;
     return new JobDelivery({
       job,
       connection,
@@ -128,8 +158,8 @@ export class ChildRunner {
       },
       extend: (seconds) => parent.call('extend', id, seconds),
       complete: () => Promise.reject(cannotComplete(job.class)),
-      onProgress: (value) => parent.call('progress', id, progressOf(value)),
-      onLog: (line) => parent.notify('log', id, String(line)),
+      onProgress: (value) => reports.progress(progressOf(value)) ?? SENT_LATER,
+      onLog: (line) => reports.log(lineOf(String(line))),
       readResults: async () => resultsOf(await parent.call('results', id)),
       pauseFor: (...args) => parent.call('pauseFor', id, ...args),
       warn: (event, call, error) => log.job('warn', event, job, null, { call, ...fieldsOf(error, run) }),
@@ -142,21 +172,26 @@ export class ChildRunner {
    * that job waits, so its run ends.
    */
   #onUnhandled(error: unknown, origin: NodeJS.UncaughtExceptionOrigin): void {
-    const owner = this.#owner.getStore();
+    const context = this.#owner.getStore();
+    const isOwn = context === this.#current;
+    // The callback of a connection that an earlier job has opened may belong to any job.
+    const owner = isOwn || !isViaConnection() ? context : undefined;
     // Outside a job, the application's own listener decides, as it does in the worker.
-    if (owner === undefined && origin === 'unhandledRejection' && process.listenerCount(origin) > 1) return;
-    const isOwn = owner === this.#current;
+    if (context === undefined && origin === 'unhandledRejection' && process.listenerCount(origin) > 1) return;
     this.#dependencies.parent.notify('retire');
+    const fields = { origin, ...fieldsOf(error, context, this.#current) };
     if (owner === undefined) {
-      this.#dependencies.log.worker('error', 'worker.child-error', {
-        origin,
-        ...fieldsOf(error, this.#current),
-      });
+      this.#dependencies.log.worker('error', 'worker.child-error', fields);
     } else if (!isOwn) {
-      owner.log.job('error', 'job.late-error', owner.job, null, { origin, ...fieldsOf(error, owner) });
+      owner.log.job('error', 'job.late-error', owner.job, null, fields);
       if (origin === 'unhandledRejection') return;
     }
-    this.#current?.end({ type: 'unhandled', origin, error: pack(error), isOwn });
+    this.#current?.end({
+      type: 'unhandled',
+      origin,
+      error: packError(error, redactorOf(this.#current)),
+      isOwn,
+    });
   }
 
   /** A log is kept, because it gives some warnings only once. */
@@ -168,20 +203,25 @@ export class ChildRunner {
   }
 }
 
-function memoryMb(): number {
-  return Math.ceil(process.memoryUsage.rss() / BYTES_IN_MB);
+function secretsOfRun(run: Run | null | undefined): readonly string[] {
+  return run ? secretsOf(run.definition, run.job.args) : [];
 }
 
-function fieldsOf(error: unknown, run: Run | null): ReturnType<typeof errorFields> {
-  return errorFields(error, run === null ? [] : secretsOf(run.definition, run.job.args));
+function redactorOf(run: Run): Redact {
+  return redactor(secretsOfRun(run));
+}
+
+function fieldsOf(error: unknown, ...runs: (Run | null | undefined)[]): ReturnType<typeof errorFields> {
+  return errorFields(error, runs.flatMap(secretsOfRun));
 }
 
 /** The result is checked here, because its copy has lost the classes and functions that make it invalid. */
-function outcomeOfResult(job: QueuedJob, returned: unknown): RunOutcome {
+function outcomeOfResult({ job, request }: Run, returned: unknown): RunOutcome {
   try {
     return { type: 'returned', result: storedResult(job.class, returned, () => []) };
   } catch (error) {
-    return { type: 'returnedUnstorable', value: pack(returned), error: pack(error) };
+    const copy = request.copiesResult ? packResult(returned) : null;
+    return { type: 'returnedUnstorable', copy, error: packError(error) };
   }
 }
 

@@ -1,3 +1,4 @@
+import { JobSucceeded } from '../../events/index.js';
 import type { Delivery, DeliveryContext } from '../delivery/delivery.js';
 import { type RequeueOptions, wasRequeued } from '../delivery/verdict.js';
 import { PrefetchWindow } from '../fetch/prefetch.js';
@@ -37,6 +38,7 @@ export class IsolatedJobs implements PoolUser {
   readonly log: WorkerLog;
   readonly pool: ChildPool;
   readonly options: WorkerOptions;
+  readonly copiesResult: boolean;
   readonly #context: DeliveryContext;
   readonly #actions: Actions;
   readonly #rated: RatedStarts;
@@ -64,6 +66,7 @@ export class IsolatedJobs implements PoolUser {
     this.pool = pool;
     this.log = context.log;
     this.options = context.options;
+    this.copiesResult = context.listeners.some(({ events }) => events.includes(JobSucceeded));
     this.#context = context;
     this.#actions = actions;
     this.#rated = new RatedStarts(context, pool);

@@ -10,7 +10,7 @@ import { describeJob, type WorkerLog } from '../report/log.js';
 import type { ChildPool } from './child-pool.js';
 import type { Child, Exit, RunListener } from './child-process.js';
 import type { RunOutcome, RunRequest } from './protocol.js';
-import { unpack } from './transfer.js';
+import { MAX_COPY_MB, unpack } from './transfer.js';
 
 /** The grace after a lost lease or a forced stop. It is short, because another worker may get the job. */
 const SHORT_GRACE_MS = 500;
@@ -40,11 +40,15 @@ type Holder = Omit<HeldDelivery, 'instance'> &
     readonly lease: { restore(): Promise<void> | undefined } | null;
     readonly timeLimit: { pause(): void; restart(): void } | null;
     reschedule(): void;
+    pauseClocks(): void;
+    resumeClocks(now: number): void;
   };
 
 interface Context {
   readonly pool: ChildPool;
   readonly log: WorkerLog;
+  /** A listener gets the results of jobs. */
+  readonly copiesResult: boolean;
   readonly options: { readonly name: string; readonly timeoutGraceSeconds: number };
 }
 
@@ -96,7 +100,7 @@ export class IsolatedRun {
     timeLimit?.pause();
     if (hasHandlerEnded(outcome)) return outcome;
 
-    await child.kill();
+    await (outcome.type === 'tooLarge' ? child.close() : child.kill());
     this.#throwIfAborted();
     if (isFresh && !this.#hasStarted) throw noChild();
     const isOwnFault = isFresh || (outcome.type === 'unhandled' && outcome.isOwn);
@@ -105,7 +109,10 @@ export class IsolatedRun {
     const reason = this.#hasStarted ? causeOf(outcome).description : 'did not start the job';
     log.job('warn', 'job.child-replaced', job, null, { reason: `The process ${reason}.` });
     const fresh = (this.#child = pool.replace(child));
-    if (await pool.boot(fresh)) return this.#run(fresh, carrier);
+    this.#delivery.pauseClocks();
+    const isReady = await pool.boot(fresh);
+    this.#delivery.resumeClocks(performance.now());
+    if (isReady) return this.#run(fresh, carrier);
     this.#throwIfAborted();
     throw noChild();
   }
@@ -138,6 +145,7 @@ export class IsolatedRun {
       maxAttempts,
       maxMemoryMb,
       confirmsStart,
+      copiesResult: this.#context.copiesResult,
       carrier,
     };
     return child.run(request, { delivery, onStarted }).finally(cancelDeadline);
@@ -149,7 +157,13 @@ export class IsolatedRun {
 
   #resultOf(end: HandlerEnd): unknown {
     if (end.type === 'returned') return exactResultOf(this.#delivery.job.class, end.result);
-    if (end.type === 'returnedUnstorable') return new UnstorableResult(unpack(end.value), unpack(end.error));
+    if (end.type === 'returnedUnstorable') {
+      if (end.copy === null && this.#context.copiesResult)
+        this.#context.log.job('warn', 'job.result-not-copied', this.#delivery.job, null, {
+          maxMb: MAX_COPY_MB,
+        });
+      return new UnstorableResult(end.copy === null ? undefined : unpack(end.copy), unpack(end.error));
+    }
     // The child may have other code than the worker. A job without an instance waits for a deploy.
     if (!end.isRebuilt) this.#delivery.instance = null;
     throw unpack(end.error);

@@ -1,8 +1,8 @@
 // What a worker and its child say to each other.
 import type { JobBody, JobHeader, StoredResult, WireValue } from '../../contract/index.js';
-import { pack, type Packed, unpack } from './transfer.js';
+import { packError, type Packed, unpack } from './transfer.js';
 
-/** Marks a process as a child. Its value is the process id of the worker. */
+/** Marks a process as a child, also for the application's preloads. Its value is the process id of the worker. */
 export const PARENT_VARIABLE = 'KINETIS_ISOLATION_PARENT';
 /** A child may be blocked when it exceeds its memory, so its guard thread writes this to stderr instead of sending a message. */
 export const MEMORY_NOTICE = 'This process of an isolated job has exceeded maxMemoryMb, and is killed.';
@@ -18,13 +18,15 @@ export interface RunRequest {
   readonly maxMemoryMb: number | undefined;
   /** The child must call `started()`. */
   readonly confirmsStart: boolean;
+  /** A listener gets the result, so the worker needs a copy even of one that cannot be stored. */
+  readonly copiesResult: boolean;
   readonly carrier: Readonly<Record<string, string>>;
 }
 
 export type RunOutcome =
   | { readonly type: 'returned'; readonly result: StoredResult }
-  /** `error` says why the result cannot be stored. Listeners still get a copy. */
-  | { readonly type: 'returnedUnstorable'; readonly value: Packed; readonly error: Packed }
+  /** `error` says why the result cannot be stored. `copy` is null if it was not asked for, or is too large. */
+  | { readonly type: 'returnedUnstorable'; readonly copy: Packed | null; readonly error: Packed }
   | { readonly type: 'threw'; readonly error: Packed; readonly isRebuilt: boolean }
   /** The handler may still be running. `isOwn` means that this job's code is known to be the cause. */
   | {
@@ -35,6 +37,13 @@ export type RunOutcome =
     }
   /** The process needs too much memory even before the job starts. */
   | { readonly type: 'tooLarge'; readonly memoryMb: number };
+
+/** The calls of `progress()` and `log()` since the last report. The `dropped` lines came before `lines`. */
+export interface Report {
+  progress?: WireValue;
+  readonly lines: string[];
+  dropped: number;
+}
 
 /** The result of one dependency in a flow. If it could not be stored, `value` is the error that reading it throws. */
 export interface FlowResult {
@@ -65,8 +74,9 @@ export interface ParentMethods {
   started(): void;
   /** The child must get no further job. */
   retire(): void;
-  progress(run: number, value: WireValue): Promise<void>;
-  log(run: number, line: string): void;
+  /** The child has started a program, or that program has ended. */
+  program(pid: number, isRunning: boolean): void;
+  report(run: number, report: Report): Promise<void>;
   extend(run: number, seconds: number): Promise<void>;
   pauseFor(run: number, call: string, group: string | null, seconds: number): Promise<void>;
   results(run: number): Promise<FlowResult[]>;
@@ -94,6 +104,8 @@ type Methods<Side> = { [Name in keyof Side]: (...args: never[]) => unknown };
 /** Calls the methods of the other process. If that process ends, its open calls never settle. */
 export class Channel<Remote extends Methods<Remote>, Local extends object> {
   methods: Local | null = null;
+  /** Messages wait in this process's memory. They leave it only when the event loop runs. */
+  isFull = false;
   readonly #port: Port;
   readonly #open = new Map<number, { resolve(value: unknown): void; reject(error: unknown): void }>();
   #lastId = 0;
@@ -118,9 +130,9 @@ export class Channel<Remote extends Methods<Remote>, Local extends object> {
     this.#send({ kinetis: 'call', id: null, method, args });
   }
 
-  /** The callback keeps a closed channel from emitting an error. */
+  /** The callback also keeps a closed channel from emitting an error. */
   #send(message: Message): void {
-    this.#port.send?.(message, undefined, undefined, () => undefined);
+    this.isFull = this.#port.send?.(message, undefined, undefined, () => (this.isFull = false)) === false;
   }
 
   /** The application may send other messages, such as those for a process manager. */
@@ -138,7 +150,7 @@ export class Channel<Remote extends Methods<Remote>, Local extends object> {
       const value: unknown = await Reflect.apply(Reflect.get(this.methods ?? {}, method), this.methods, args);
       if (id !== null) this.#send({ kinetis: 'resolve', id, value });
     } catch (error) {
-      if (id !== null) this.#send({ kinetis: 'reject', id, error: pack(error) });
+      if (id !== null) this.#send({ kinetis: 'reject', id, error: packError(error) });
     }
   }
 }

@@ -1,23 +1,35 @@
-// Copies values between a worker and its child. The structured clone alone would throw for a function, and would drop the
-// class and the fields of an error.
+// Copies values between a worker and its child. The structured clone alone would throw for a function, would drop the
+// class and the fields of an error, and would overflow the stack on a long chain of objects. So it gets a flat list of nodes.
 import { types } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
 import * as nest from '@nestjs/common';
 import * as contract from '../../contract/index.js';
+import { cleanText, type Redact } from '../../queue/index.js';
 
 /** The result of `pack()`, which a channel can send. Channels use JSON, because that is faster for their usual messages. */
 export type Packed = { readonly base64: string };
 
+/** The largest copy of a result or an error. Each property counts `ENTRY_BYTES`, and strings and buffers add their length. */
+export const MAX_COPY_MB = 5;
+const ENTRY_BYTES = 50;
+/** One part of an error may use this share of the remaining room, so that its small fields always fit. */
+const PART_SHARE = 0.1;
 /** The error of an HTTP client or an ORM can refer to most of the process, so only this many of its levels are copied. */
 const ERROR_DEPTH = 8;
-const MAX_DEPTH = 200;
 /** These may be inherited or not enumerable. */
 const ERROR_FIELDS = ['name', 'message', 'stack', 'code', 'cause', 'errors'];
-const ERROR_MARK = 'kinetis-queue:error';
+/** Listing the keys of a longer array would need much memory. */
+const LONG_ARRAY = 10_000;
+const EMPTY = { object: () => ({}), array: () => [], map: () => new Map(), set: () => new Set() };
 
 /** An error's own class, the nearest class that both processes know, and its fields that are not enumerable. */
 type ErrorMark = { readonly own: string; readonly known: string; readonly hidden: readonly string[] };
-type Fields = Record<string, unknown>;
+
+/** One object. In its entries, `[index]` stands for another node. */
+interface Node {
+  readonly kind: keyof typeof EMPTY | ErrorMark;
+  readonly entries: (readonly [key: unknown, value: unknown])[];
+}
 
 let errorClasses: ReadonlyMap<string, ErrorConstructor> | undefined;
 
@@ -40,44 +52,80 @@ function knownErrorClasses(): ReadonlyMap<string, ErrorConstructor> {
 }
 
 /** Never throws. Functions, symbols and whatever cannot be read become undefined, and instances become plain objects. */
-export function pack(root: unknown): Packed {
-  const copies = new Map<object, unknown>();
-  // Level by level, so that an object which occurs twice is copied at the depth of its nearer occurrence.
-  const unfilled: (() => void)[] = [];
-  const copy = (value: unknown, depth: number): unknown => {
+export function pack(value: unknown): Packed {
+  return flatten(value, Infinity) as Packed;
+}
+
+/** Like `pack()`, but returns null for a value that is too large. A part of it would mislead. */
+export function packResult(value: unknown): Packed | null {
+  return flatten(value, MAX_COPY_MB * 2 ** 20);
+}
+
+/** Like `pack()`, but large strings and collections are shortened, and large buffers are left out. */
+export function packError(error: unknown, redact: Redact = (text) => text): Packed {
+  return flatten(error, MAX_COPY_MB * 2 ** 20, (text, length) => cleanText(text, length, redact)) as Packed;
+}
+
+/** Goes level by level, so the parts near the root get the room. Without `shorten`, it returns null if anything does not fit. */
+function flatten(
+  root: unknown,
+  room: number,
+  shorten?: (text: string, length: number) => string,
+): Packed | null {
+  const nodes = new Map<object, Node & { readonly index: number; readonly depth: number }>();
+  let isWhole = true;
+  const roomForPart = (): number => (shorten ? Math.max(Math.floor(room * PART_SHARE), ENTRY_BYTES) : room);
+  const refer = (value: unknown, depth: number): unknown => {
     if (typeof value === 'function' || typeof value === 'symbol') return undefined;
-    if (typeof value !== 'object' || value === null || isClonedWhole(value)) return value;
-    if (copies.has(value) || depth === 0) return copies.get(value);
-    const isError = types.isNativeError(value) || value instanceof Error;
-    const target = isError ? { [ERROR_MARK]: markOf(value) } : emptyLike(value);
-    const copyPart = (part: unknown): unknown =>
-      copy(part, Math.min(depth - 1, isError ? ERROR_DEPTH : Infinity));
-    copies.set(value, target);
-    unfilled.push(() => fill(target, value, copyPart, isError ? ERROR_FIELDS : []));
-    return target;
+    if (typeof value === 'object' && value !== null && !isClonedWhole(value)) {
+      if (!nodes.has(value)) {
+        if (depth === 0) return undefined;
+        const kind = kindOf(value);
+        const levels = typeof kind === 'string' ? depth : Math.min(depth, ERROR_DEPTH + 1);
+        nodes.set(value, { kind, entries: [], index: nodes.size, depth: levels });
+      }
+      return [nodes.get(value)?.index];
+    }
+    const fits = sizeOf(value) <= roomForPart();
+    const kept = fits ? value : typeof value === 'string' ? shorten?.(value, roomForPart()) : undefined;
+    isWhole &&= fits;
+    room -= sizeOf(kept);
+    return kept;
   };
-  const packed = orUndefined(() => copy(root, MAX_DEPTH));
-  for (const fillNext of unfilled) orUndefined(fillNext);
-  return { base64: orUndefined(() => encode(packed)) ?? encode(undefined) };
+  const top = orUndefined(() => refer(root, Infinity));
+  for (const [source, { kind, entries, depth }] of nodes) {
+    const maxEntries = roomForPart() / ENTRY_BYTES;
+    orUndefined(() => {
+      for (const entry of entriesOf(source, kind)) {
+        if (room < 0 || entries.length >= maxEntries) return void (isWhole = false);
+        room -= ENTRY_BYTES;
+        const below = entry[0] === 'cause' ? depth : depth - 1;
+        entries.push([orUndefined(() => refer(entry[0], below)), orUndefined(() => refer(entry[1], below))]);
+      }
+    });
+    if (!isWhole && !shorten) break;
+  }
+  if (!isWhole && !shorten) return null;
+  return { base64: serialize([top, [...nodes.values()]]).toString('base64') };
 }
 
 export function unpack({ base64 }: Packed): unknown {
-  const copies = new Map<object, unknown>();
-  const copy = (value: unknown): unknown => {
-    if (typeof value !== 'object' || value === null || isClonedWhole(value)) return value;
-    if (copies.has(value)) return copies.get(value);
-    const mark = (value as Fields)[ERROR_MARK] as ErrorMark | undefined;
-    const target = mark === undefined ? emptyLike(value) : emptyError(mark);
-    copies.set(value, target);
-    fill(target, value, copy, []);
-    for (const key of mark?.hidden ?? []) Object.defineProperty(target, key, { enumerable: false });
-    return target;
-  };
-  return copy(deserialize(Buffer.from(base64, 'base64')));
-}
-
-function encode(value: unknown): string {
-  return serialize(value).toString('base64');
+  const [top, nodes] = deserialize(Buffer.from(base64, 'base64')) as [unknown, Node[]];
+  const copies = nodes.map(({ kind }) => (typeof kind === 'string' ? EMPTY[kind]() : emptyError(kind)));
+  const resolve = (value: unknown): unknown => (Array.isArray(value) ? copies[value[0] as number] : value);
+  for (const [index, { kind, entries }] of nodes.entries()) {
+    const copy = copies[index];
+    for (const [key, each] of entries) {
+      const value = resolve(each);
+      const enumerable = typeof kind === 'string' || !kind.hidden.includes(key as string);
+      if (copy instanceof Map) copy.set(resolve(key), value);
+      else if (copy instanceof Set) copy.add(value);
+      // An assignment would run a setter, such as that of `__proto__`.
+      else
+        Object.defineProperty(copy, key as string, { value, enumerable, writable: true, configurable: true });
+    }
+  }
+  return resolve(top);
 }
 
 function isClonedWhole(value: object): boolean {
@@ -86,27 +134,26 @@ function isClonedWhole(value: object): boolean {
   );
 }
 
-function emptyLike(value: object): object {
-  if (types.isMap(value)) return new Map();
-  if (types.isSet(value)) return new Set();
-  return Array.isArray(value) ? [] : {};
+/** Throws for a buffer that was transferred to a thread, which cannot be cloned. */
+function sizeOf(value: unknown): number {
+  if (typeof value === 'string') return value.length;
+  const isBuffer = types.isArrayBuffer(value) || ArrayBuffer.isView(value);
+  return isBuffer ? value.byteLength || serialize(value).length : 0;
 }
 
-function fill(
-  target: object,
-  source: object,
-  copy: (part: unknown) => unknown,
-  alsoKeys: readonly string[],
-): void {
-  if (target instanceof Map)
-    for (const [key, each] of source as typeof target) target.set(copy(key), copy(each));
-  if (target instanceof Set) for (const each of source as typeof target) target.add(copy(each));
-  for (const key of [...Object.keys(source), ...alsoKeys.filter((each) => each in source)]) {
-    if (key === ERROR_MARK) continue;
-    const value = orUndefined(() => copy((source as Fields)[key]));
-    // An assignment would run a setter, such as that of `__proto__`.
-    Object.defineProperty(target, key, { value, enumerable: true, writable: true, configurable: true });
-  }
+function kindOf(value: object): Node['kind'] {
+  if (types.isNativeError(value) || value instanceof Error) return markOf(value);
+  if (types.isMap(value)) return 'map';
+  if (types.isSet(value)) return 'set';
+  return Array.isArray(value) ? 'array' : 'object';
+}
+
+function* entriesOf(source: object, kind: Node['kind']): Iterable<readonly [unknown, unknown]> {
+  const isLong = Array.isArray(source) && source.length > LONG_ARRAY;
+  if (isLong || kind === 'map' || kind === 'set') return yield* (source as unknown[]).entries();
+  const first = typeof kind === 'string' ? [] : ERROR_FIELDS.filter((key) => key in source);
+  for (const key of first.concat(Object.keys(source).filter((each) => !first.includes(each))))
+    yield [key, orUndefined(() => Reflect.get(source, key) as unknown)];
 }
 
 function markOf(error: Error): ErrorMark {

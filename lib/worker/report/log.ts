@@ -19,6 +19,8 @@ const JOB_MESSAGES = {
   'job.already-failed': 'has already failed permanently, so it is not run again',
   'job.threw-after-completion': 'committed complete() and then threw or was stopped, and counts as succeeded',
   'job.result-dropped': 'succeeded, but its result was not stored',
+  'job.result-not-copied':
+    'returned a value that is too large to leave its process, so listeners get no result',
   'job.progress-dropped': 'continues, but its progress was not stored',
   'job.call-failed': 'did not await a call that failed',
   'job.status-unavailable': 'could not update its status in the state store',
@@ -73,6 +75,8 @@ const WORKER_MESSAGES = {
   'worker.changed': 'The worker was paused, resumed or given other queues or slots',
   'worker.child-started': 'A process for isolated jobs started',
   'worker.child-not-started': 'A process for isolated jobs could not start, so those jobs wait',
+  'worker.child-retired':
+    'A process for isolated jobs is replaced, because another such job could exceed its memory limit',
   'worker.child-error': 'A process for isolated jobs had an unhandled error, and is replaced',
   'worker.queue-starved': 'Jobs wait because other queues hold every slot',
   'worker.slots-blocked': 'Every slot is busy while this process waits for jobs that need one',
@@ -93,6 +97,7 @@ const WORKER_MESSAGES = {
   'worker.demand-failed': 'The worker cannot tell whether its queues are empty, so it is stopping',
   'worker.draining': 'The worker is waiting for running jobs',
   'worker.forced': 'The worker received a second signal and is stopping now',
+  'worker.exited': 'Other code has called process.exit() during the shutdown, so the running jobs stall',
   'worker.stopped': 'The worker stopped',
   'worker.not-started': 'The worker could not start',
   'worker.close-failed': 'A shutdown hook threw',

@@ -1,0 +1,14 @@
+/** PM2 runs one of these files, which then loads the application's. */
+const PM2_WRAPPER = /[\\/]ProcessContainer(Fork)?(Bun)?\.js$/;
+
+/** The file that started this process, and its arguments. Under PM2, `process.argv` has neither. */
+export function mainScript(): { readonly path: string | undefined; readonly args: string[] } {
+  const [, path, ...args] = process.argv;
+  const { pm_exec_path: script, args: given = '' } = process.env;
+  if (script === undefined || !PM2_WRAPPER.test(path ?? '')) return { path, args };
+  // In fork mode, the arguments are right, and the wrapper can run TypeScript for a child too.
+  if (/Fork(Bun)?\.js$/.test(path ?? '')) return { path: /\.tsx?$/.test(script) ? path : script, args };
+  // In cluster mode, the arguments of `pm2-runtime` come first. The variable has the application's, joined by commas.
+  const first = [...args, ''].findIndex((_, index) => args.slice(index).join() === given);
+  return { path: script, args: args.slice(Math.max(first, 0)) };
+}

@@ -1,0 +1,80 @@
+// PM2 and Heroku send their stop signal to every process, and so also to the programs that jobs have started. A job then
+// throws an error that says nothing about the job.
+import { setMaxListeners } from 'node:events';
+import { sleep } from '../../internal/time.js';
+import { summaryOf } from '../../queue/index.js';
+
+/** A program was ended by a stop signal, or has failed, perhaps because it handles that signal. */
+type ProgramEnd = 'signalled' | 'failed';
+
+/** The program may get its signal first, so its error waits this long for the worker's. Failures are common, and wait less. */
+const WAIT_MS = { signalled: 1_000, failed: 250 };
+/** How long after the signal a program's failure is blamed on it. */
+const BLAME_MS = 2_000;
+const MAX_CAUSES = 10;
+
+const SIGNALS: readonly unknown[] = ['SIGTERM', 'SIGINT'];
+/** A shell exits with 128 plus the number of the signal. */
+const SIGNAL_EXIT_CODES: readonly unknown[] = [143, 130];
+
+/** Many libraries report the end of their program only in a message. Puppeteer and Playwright report just what broke. */
+const MESSAGES: Readonly<Record<ProgramEnd, RegExp>> = {
+  signalled:
+    /(signal:?|killed with|killed by) SIG(TERM|INT)\b|received signal (15|2)\b|exit\w* (with )?code (143|130)\b/i,
+  failed:
+    /exit\w* (with )?(code|status):? (?!0\b)\w|net::ERR_ABORTED|Protocol error \(|Target [\w ,]*closed|Connection closed\.|frame \w+ detached|detached frame|browser (has disconnected|process)/i,
+};
+
+/** The stop signal of an application's workers. */
+export class StopSignal {
+  readonly #received = new AbortController();
+  #receivedAt = Infinity;
+
+  constructor() {
+    setMaxListeners(0, this.#received.signal);
+  }
+
+  /** Only the first call counts. */
+  receive(): void {
+    this.#receivedAt = Math.min(this.#receivedAt, performance.now());
+    this.#received.abort();
+  }
+
+  /** Whether the signal has ended a program and so caused the error. It is undefined at once if the error is about no program. */
+  hasCaused(error: unknown): Promise<boolean> | undefined {
+    const end = programEndOf(error);
+    if (end === null) return undefined;
+    const thrownAt = performance.now();
+    return sleep(WAIT_MS[end], this.#received.signal).then(
+      () => this.#received.signal.aborted && (end === 'signalled' || thrownAt - this.#receivedAt <= BLAME_MS),
+    );
+  }
+}
+
+/** Reads the fields that `node:child_process`, execa and similar libraries set, in the error and in its causes. */
+function programEndOf(error: unknown): ProgramEnd | null {
+  let hasFailed = false;
+  try {
+    const errors = [error];
+    for (const each of errors) {
+      const fields = Object(each) as Record<string, unknown>;
+      const { signal, exitCode, code, status, cause } = fields;
+      // The job has ended the program itself. The synchronous functions say that with a code such as ETIMEDOUT.
+      const isOwnKill = ['killed', 'timedOut', 'isCanceled'].some((key) => fields[key] === true);
+      if (isOwnKill || (SIGNALS.includes(signal) && typeof code === 'string')) return null;
+      const codes = [exitCode, code, status];
+      if (SIGNALS.includes(signal) || codes.some((value) => SIGNAL_EXIT_CODES.includes(value)))
+        return 'signalled';
+      // Other errors have a `code` or a `status` too.
+      const exitCodes = signal === null || 'cmd' in fields ? codes : [exitCode];
+      hasFailed ||= exitCodes.some((value) => typeof value === 'number' && value !== 0);
+      const nested = each instanceof AggregateError ? (each.errors as unknown[]) : [cause];
+      errors.push(...nested.slice(0, MAX_CAUSES - errors.length).filter(Boolean));
+    }
+  } catch {
+    return null;
+  }
+  const { message } = summaryOf(error);
+  if (MESSAGES.signalled.test(message)) return 'signalled';
+  return hasFailed || MESSAGES.failed.test(message) ? 'failed' : null;
+}

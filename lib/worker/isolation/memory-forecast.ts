@@ -1,0 +1,53 @@
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { BYTES_IN_MB } from './child-guard.js';
+
+/** The shares of its limits that a child plans to use. V8 may give up on a heap that is 80 % full. */
+const USABLE = { resident: 0.9, heap: 0.8 };
+
+export interface Usage {
+  /** It is 0 for a job without `maxMemoryMb`. */
+  readonly residentMb: number;
+  readonly heapMb: number;
+}
+
+/** Tells whether a child has room for a job. A job is expected to add as much memory as any earlier one of its class. */
+export class MemoryForecast {
+  readonly #heapLimitMb = heapLimitMb();
+  readonly #growths = new Map<string, Usage>();
+
+  usage(maxMemoryMb: number | undefined): Usage {
+    return {
+      residentMb: maxMemoryMb === undefined ? 0 : Math.ceil(process.memoryUsage.rss() / BYTES_IN_MB),
+      heapMb: this.#heapLimitMb === Infinity ? 0 : getHeapStatistics().used_heap_size / BYTES_IN_MB,
+    };
+  }
+
+  noteJob(name: string, before: Usage, after: Usage, peakMb: number): void {
+    const { residentMb = 0, heapMb = 0 } = this.#growths.get(name) ?? {};
+    this.#growths.set(name, {
+      residentMb: Math.max(residentMb, Math.max(after.residentMb, peakMb) - before.residentMb),
+      heapMb: Math.max(heapMb, after.heapMb - before.heapMb),
+    });
+  }
+
+  hasRoomFor(name: string, maxMemoryMb: number | undefined, now: Usage): boolean {
+    const { residentMb = 0, heapMb = 0 } = this.#growths.get(name) ?? {};
+    const fits = (used: Usage): boolean =>
+      used.residentMb + residentMb <= (maxMemoryMb ?? 0) * USABLE.resident &&
+      used.heapMb + heapMb <= this.#heapLimitMb * USABLE.heap;
+    if (fits(now)) return true;
+    // That is much faster than a boot. Only the second collection waits until the memory of the first has been freed.
+    setFlagsFromString('--expose-gc');
+    runInNewContext('gc(); gc();');
+    return fits(this.usage(maxMemoryMb));
+  }
+}
+
+/** V8's own figure includes the space for young objects, which a leak cannot use. Bun has no such limit. */
+function heapLimitMb(): number {
+  if (process.versions['bun'] !== undefined) return Infinity;
+  const options = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
+  const given = [...options.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
+  return Number(given) || getHeapStatistics().heap_size_limit / BYTES_IN_MB;
+}
