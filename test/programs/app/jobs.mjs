@@ -15,7 +15,7 @@ function jobWith(name, options) {
       const context = { delivery, pushJob: () => queue.push(new Plain({ tasks: ['nothing'] })) };
       let result;
       for (const task of this.data.tasks) {
-        const run = () => tasks[task](this.data, context);
+        const run = () => Reflect.get(tasks, task)(this.data, context);
         result = await (options.steps ? delivery.steps.run(task, run) : run());
       }
       return result;

@@ -96,7 +96,7 @@ export async function print({ half }) {
 
 /** The program works until it is stopped. If the test has proceeded before the start, it ends at once. */
 export async function runProgram({ program }) {
-  const { ended } = await programs[program](mayProceed() ? 0.1 : 600);
+  const { ended } = await Reflect.get(programs, program)(mayProceed() ? 0.1 : 600);
   note('program-started');
   await ended;
 }
