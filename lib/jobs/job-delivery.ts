@@ -14,6 +14,8 @@ export interface CompleteOptions {
   readonly result?: unknown;
 }
 
+const RESOLVED = Promise.resolve();
+
 /** The log event of an error that the handler does not get. */
 export type DeliveryWarning = 'job.progress-dropped' | 'job.call-failed';
 
@@ -28,8 +30,8 @@ export interface JobDeliveryFields {
   extend(seconds: number): Promise<void>;
   /** Without it, `complete()` does nothing. */
   complete?(options: CompleteOptions): Promise<void>;
-  /** Stores the progress of a tracked job. */
-  readonly onProgress?: ((value: unknown) => Promise<void>) | undefined;
+  /** Stores the progress of a tracked job. It returns a promise if there is a write to wait for. */
+  readonly onProgress?: ((value: unknown) => Promise<void> | undefined) | undefined;
   /** Adds a line to the log of a tracked job. */
   onLog?(line: string): void;
   /** Reads the results of the dependencies of a job in a flow. */
@@ -202,12 +204,16 @@ export class JobDelivery {
    * becomes its ISO string. Writes are throttled, and the last value is always stored. It does nothing if the job is not
    * tracked. It never rejects: an invalid value or an error of the state store is only logged.
    */
-  async progress(value: unknown): Promise<void> {
+  progress(value: unknown): Promise<void> {
+    const warn = (error: unknown): void => this.#warn('job.progress-dropped', 'progress()', error);
     try {
-      await this.#fields.onProgress?.(value);
+      // A busy loop that does not await this would keep each promise with a callback in memory, so most calls make none.
+      const storing = this.#fields.onProgress?.(value);
+      if (storing !== undefined) return Promise.resolve(storing).catch(warn);
     } catch (error) {
-      this.#warn('job.progress-dropped', 'progress()', error);
+      warn(error);
     }
+    return RESOLVED;
   }
 
   /**

@@ -268,8 +268,8 @@ describe('signals', () => {
     await journal.has(1);
     // The deadline of a forced stop must not end it first.
     await withTimersStopped(async () => {
-      process.emit('SIGTERM');
-      process.emit('SIGTERM');
+      process.emit('SIGTERM', 'SIGTERM');
+      process.emit('SIGINT', 'SIGINT');
       expect(await run.ended).toBe(1);
     });
     expect(journal.lines).toEqual(['slow began', 'slow aborted', 'database closed']);
@@ -289,7 +289,7 @@ describe('signals', () => {
     await untilLogged(run, 'worker.started');
     process.emit('SIGTERM');
     await untilLogged(run, 'worker.stopped');
-    process.emit('SIGTERM');
+    process.emit('SIGINT', 'SIGINT');
     expect(await run.ended).toBe(1);
   });
 

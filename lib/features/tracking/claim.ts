@@ -189,15 +189,15 @@ export class Claim implements RecordWatcher<StatusView> {
   }
 
   /**
-   * Stores a value now if the last write is old enough. Otherwise the next poll or the end of the run stores it. Rejects
+   * Stores a value now if the last write is old enough. Otherwise the next poll or the end of the run stores it. Throws
    * only for an invalid value, which leaves the earlier one in place.
    */
-  async progress(value: unknown): Promise<void> {
-    if (this.#hasEnded) return;
+  progress(value: unknown): Promise<void> | undefined {
+    if (this.#hasEnded) return undefined;
     this.#progress = storedProgress(this.job.class, value, this.#redactor());
     this.#isProgressStored = false;
-    if (this.#isWriting || this.#isFailing || performance.now() - this.#wroteAt < POLL_MS) return;
-    await endsWithin(PROGRESS_WAIT_MS, this.#renew());
+    if (this.#isWriting || this.#isFailing || performance.now() - this.#wroteAt < POLL_MS) return undefined;
+    return endsWithin(PROGRESS_WAIT_MS, this.#renew()).then(() => undefined);
   }
 
   /** The next poll or the end of the run stores the line. */

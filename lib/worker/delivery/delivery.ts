@@ -463,8 +463,8 @@ export class Delivery implements HeldDelivery {
     return this.#feature('pauseFor')?.pauseFor?.(call, this.job.queue, group, seconds);
   }
 
-  async onProgress(value: unknown): Promise<void> {
-    await this.#feature('onProgress')?.onProgress?.(this, value);
+  onProgress(value: unknown): Promise<void> | undefined {
+    return this.#feature('onProgress')?.onProgress?.(this, value);
   }
 
   onLog(line: string, dropped?: number): void {

@@ -41,7 +41,7 @@ export interface Exit {
 export interface RunListener {
   onStarted(): void;
   readonly delivery: {
-    onProgress(value: unknown): Promise<void>;
+    onProgress(value: unknown): Promise<void> | undefined;
     onLog(line: string, dropped: number): void;
     extend(seconds: number): Promise<void>;
     pauseFor(call: string, group: string | null, seconds: number): Promise<void>;
@@ -65,6 +65,8 @@ export class Child {
   /** It has ended, is ending, or has asked for no further job. */
   isRetired = false;
   wasEndedByWorker = false;
+  /** The `performance.now()` time at which its last job has ended. */
+  idleSince = -Infinity;
   readonly #maxRuns: number;
   /** The programs that it runs. After a crash, nothing else links those of other process groups to it. */
   readonly #programs = new Set<number>();
@@ -113,6 +115,7 @@ export class Child {
       });
     } finally {
       this.#current = null;
+      this.idleSince = performance.now();
     }
   }
 

@@ -21,7 +21,6 @@ import type { FlowResult, ParentChannel, RunOutcome, RunRequest } from './protoc
 import { ReportBuffer } from './report-buffer.js';
 import { type Packed, packError, packResult, unpack } from './transfer.js';
 
-const SENT_LATER = Promise.resolve();
 /** The worker shortens a line of the log further. */
 const MAX_LINE_LENGTH = 2_000;
 /** Async resources that can serve many jobs, such as the sockets of a pool. They keep the context of the job that has opened them. */
@@ -158,7 +157,7 @@ export class ChildRunner {
       },
       extend: (seconds) => parent.call('extend', id, seconds),
       complete: () => Promise.reject(cannotComplete(job.class)),
-      onProgress: (value) => reports.progress(progressOf(value)) ?? SENT_LATER,
+      onProgress: (value) => reports.progress(progressOf(value)),
       onLog: (line) => reports.log(lineOf(String(line))),
       readResults: async () => resultsOf(await parent.call('results', id)),
       pauseFor: (...args) => parent.call('pauseFor', id, ...args),

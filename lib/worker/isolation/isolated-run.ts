@@ -16,6 +16,8 @@ import { MAX_COPY_MB, unpack } from './transfer.js';
 const SHORT_GRACE_MS = 500;
 /** A child that has not started its job by then is blocked by other code. */
 const START_MS = 5_000;
+/** A child whose last job has ended within this time is taken to be free of such code. */
+const JUST_ENDED_MS = 20;
 /** The attempt ends with its process. It is abandoned only if it is still open this long after the kill was due. */
 export const KILL_SECONDS = 10;
 const NO_CHILD_DELAY_SECONDS = 5;
@@ -122,8 +124,8 @@ export class IsolatedRun {
     const delivery = this.#delivery;
     const { connection, maxAttempts, timeLimit } = delivery;
     const { queue, header, body, leaseSeconds } = delivery.job;
-    // The confirmation is a third of an empty job's messages, so it is left out where nothing depends on it.
-    const confirmsStart = child.isFresh || timeLimit !== null;
+    // The confirmation is a third of an empty job's messages, so it is left out where little depends on it.
+    const confirmsStart = timeLimit !== null || performance.now() - child.idleSince > JUST_ENDED_MS;
     const cancelDeadline = confirmsStart ? setDeadline(START_MS, () => void child.kill()) : undefined;
     const onStarted = (): void => {
       this.#hasStarted = true;

@@ -55,7 +55,7 @@ function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Deliv
     (span) => touches(span, earlier.process) && overlaps(span, early, late),
   );
   const ofProcess = hits.filter(({ line: { of } }) => of === earlier.process);
-  if (ofProcess.some(({ line }) => line.fault === 'second-sigterm')) return 'requeued';
+  if (ofProcess.some(({ line }) => line.fault === 'second-signal')) return 'requeued';
   if (!evidence.facts.rules.leases) return causeWithoutLease(evidence, earlier, hits, early, late);
   if (earlier.settled?.kind === 'settle-unknown') return 'settlement-unknown';
   if (diedReturning(evidence, earlier, later)) return 'returned';

@@ -70,7 +70,7 @@ describe('the checker accepts a run', () => {
     'in which a forced stop gets a late response for requeuing a job whose handler %s',
     (_, before, behind) => {
       const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
-      const sentUs = run.fault('second-sigterm', 'worker-1').pass(1).nowUs;
+      const sentUs = run.fault('second-signal', 'worker-1').pass(1).nowUs;
       run.start('worker-2', 0).pass(1);
       if (before) run.end('worker-1', 0);
       run.settle('worker-1', 0, { operation: 'defer', sentUs });
@@ -267,7 +267,7 @@ describe('the checker accepts a run', () => {
 
   it('in which a second signal made a worker requeue its job', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
-    run.fault('second-sigterm', 'worker-1').settle('worker-1', 0, { operation: 'defer' }).exit('worker-1', 1);
+    run.fault('second-signal', 'worker-1').settle('worker-1', 0, { operation: 'defer' }).exit('worker-1', 1);
     expect(run.deliver('worker-2', 0).broken()).toEqual([]);
   });
 

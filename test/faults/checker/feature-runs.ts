@@ -56,7 +56,7 @@ export function wasDisturbed(
     (span) =>
       touches(span, process) &&
       overlaps(span, fromUs, untilUs + LATE_US) &&
-      (reachesWire(span) || endsProcess(span) || span.line.fault === 'second-sigterm'),
+      (reachesWire(span) || endsProcess(span) || span.line.fault === 'second-signal'),
   );
 }
 

@@ -210,7 +210,7 @@ describe('the checker rejects, under P5,', () => {
 
   it('a late requeue that was applied', () => {
     const run = twoDone().start('worker-1', 0).fault('stopped', 'worker-1').pass(2.1);
-    run.start('worker-2', 0, 2).healed().fault('second-sigterm', 'worker-1');
+    run.start('worker-2', 0, 2).healed().fault('second-signal', 'worker-1');
     run.settle('worker-1', 0, { operation: 'defer', sentUs: run.nowUs }).exit('worker-1', 1);
     run.end('worker-2', 0, 2).settle('worker-2', 0, { attempt: 2 });
     expect(run.broken()).toEqual(['late-settlement-applied']);
@@ -264,7 +264,7 @@ describe('the checker rejects, under P6 and P7,', () => {
 
   it('a job that was redelivered long after a forced stop', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
-    run.fault('second-sigterm', 'worker-1').exit('worker-1', 1).pass(30).deliver('worker-2', 0);
+    run.fault('second-signal', 'worker-1').exit('worker-1', 1).pass(30).deliver('worker-2', 0);
     expect(run.broken()).toContain('unsettled-at-shutdown');
   });
 

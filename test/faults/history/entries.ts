@@ -8,7 +8,7 @@ export type SettledOperation = 'ack' | 'release' | 'defer' | 'fail';
  * - `killed`, `exited`: the process is gone.
  * - `child-died`: a child of the worker is killed, crashes or blocks forever.
  * - `stopped`, `blocked`: the process is frozen until the fault is healed.
- * - `sigterm`, `second-sigterm`: a graceful shutdown, and a forced stop.
+ * - `sigterm`, `second-signal`: a graceful shutdown, and a forced stop.
  * - `server-killed`, `server-stopped`, `cut`, `stalled`, `half-open`, `slow`, `reply-dropped`: server and network faults.
  * - `injected`: a backend call was made to fail.
  * - `clock-shifted`: the process has a wrong wall clock.
@@ -24,7 +24,7 @@ export type FaultName =
   | 'stopped'
   | 'blocked'
   | 'sigterm'
-  | 'second-sigterm'
+  | 'second-signal'
   | 'server-killed'
   | 'server-stopped'
   | 'cut'

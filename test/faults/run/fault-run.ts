@@ -207,9 +207,9 @@ export class FaultRun {
     process.signal('SIGTERM');
   }
 
-  /** Sends the second SIGTERM, which stops the worker without waiting for its jobs. */
+  /** Sends a second signal, which stops the worker without waiting for its jobs. Another SIGTERM could count as a repeat. */
   forceStop(process: RunProcess): void {
-    this.fault('second-sigterm', process.name);
-    process.signal('SIGTERM');
+    this.fault('second-signal', process.name);
+    process.signal('SIGINT');
   }
 }

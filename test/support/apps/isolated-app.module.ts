@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,8 +9,10 @@ import {
   isIsolatedProcess,
   type JobDelivery,
   JobHandler,
+  JobSucceeded,
   KinetisQueueModule,
   memory,
+  OnJobEvent,
   OnJobFailed,
   Queue,
   type QueueModuleOptions,
@@ -34,6 +36,22 @@ function fail(message = 'broken'): never {
   throw new RangeError(message);
 }
 
+/** Like a browser, it leads a process group of its own. */
+function startProgram(): ChildProcess {
+  const program = spawn('sleep', ['100'], { stdio: 'ignore', detached: true });
+  history.write('program', { program: program.pid });
+  return program;
+}
+
+/** Like a socket of a pool, it stays open, and its callbacks have the async context of the first job that has used it. */
+let echo: ChildProcessWithoutNullStreams | undefined;
+
+function onEcho(callback: () => unknown): Promise<void> {
+  echo ??= spawn('cat');
+  echo.stdin.write('x');
+  return new Promise((resolve) => echo?.stdout.once('data', () => (void callback(), setImmediate(resolve))));
+}
+
 class CorruptFile extends FailJobException {
   readonly page = 7;
 }
@@ -48,9 +66,10 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
     while (!existsSync(variable('HOLD_FILE'))) await sleep(10);
   },
   loop: () => {
-    history.write('program', { program: spawn('sleep', ['100'], { stdio: 'ignore' }).pid });
+    startProgram();
     for (;;) block(10);
   },
+  program: () => once(startProgram(), 'spawn'),
   obey: async ({ signal }) => {
     await once(signal, 'abort');
     history.write('aborted', { code: (signal.reason as { code: string }).code });
@@ -64,6 +83,27 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
     return never();
   },
   leak: () => void kept.push(Buffer.alloc(300_000_000, 1)),
+  leakBuffer: () => sleep(50, kept.push(Buffer.alloc(40_000_000, 1))),
+  leakObjects: () => kept.push(Array.from({ length: 2_000_000 }, Math.random)),
+  garbage: () => sleep(50, Buffer.alloc(90_000_000, 1).length),
+  echo: () => onEcho(() => undefined),
+  blockInEcho: () => onEcho(() => block(6_000)),
+  rejectInEcho: (_, __, secret) => onEcho(() => Promise.reject(new RangeError(secret))),
+  leaveTimer: () => leave(() => setImmediate(() => Promise.reject(new RangeError('late')))),
+  flood: (delivery, _, secret) => {
+    for (let row = 1; row <= 100_000; row += 1) {
+      delivery.log(`row ${row}`);
+      void delivery.progress(row);
+    }
+    delivery.log(`${secret} `.repeat(1_000));
+  },
+  logAndCrash: (delivery) => {
+    for (let line = 1; line <= 20; line += 1) delivery.log(`line ${line}`);
+    for (let line = 1; line <= 20_000; line += 1) process.stdout.write(`printed ${line}\n`);
+    process.kill(process.pid, 'SIGKILL');
+  },
+  smallCopy: () => new Map([['file', Buffer.alloc(1_000_000)]]),
+  largeCopy: () => new Map([['file', Buffer.alloc(10_000_000)]]),
   segfault: () => process.kill(process.pid, 'SIGSEGV') && never(),
   exit: () => process.exit(0),
   reject: (_, __, secret) => void Promise.reject(new RangeError(`dropped ${secret}`)),
@@ -71,7 +111,6 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
   leaveRejection: (_, __, secret) => leave(() => fail(secret)),
   leaveException: (_, __, secret) => leave(() => setImmediate(() => fail(secret))),
   leaveExit: () => leave(() => process.exit(1)),
-  leaveLaterLoop: () => leave(() => block(Infinity)),
   leaveLoop: () => void setTimeout(() => (history.write('looping'), block(Infinity)), 300),
   fatal: (_, __, secret) =>
     Promise.reject(new CorruptFile(`bad ${secret}`, { cause: new TypeError('inner') })),
@@ -97,8 +136,9 @@ class Handlers {
   constructor(private readonly queue: Queue) {}
 
   async onApplicationBootstrap(): Promise<void> {
-    history.write('boot');
+    history.write('boot', { at: Date.now() });
     if (!isIsolatedProcess() && variable('IN_MEMORY')) await this.queue.push(new Heavy({ act: 'push' }));
+    if (isIsolatedProcess() && variable('SLOW_BOOT')) await sleep(500);
     if (isIsolatedProcess() && variable('BOOT_FAILS') && !existsSync(variable('HOLD_FILE'))) fail();
   }
 
@@ -110,9 +150,15 @@ class Handlers {
   async run({ data: { act, secret = '' } }: { data: Act }, delivery: JobDelivery): Promise<unknown> {
     history.write('start', { act, attempt: delivery.attempts });
     onNextJob();
-    const result = await ACTS[act]?.(delivery, this.queue, secret);
+    let result;
+    for (const each of act.split('+')) result = await ACTS[each]?.(delivery, this.queue, secret);
     history.write('end', { act });
     return result;
+  }
+
+  @OnJobEvent(JobSucceeded)
+  succeeded({ id, result }: JobSucceeded): void {
+    history.write('result', { id, fileLength: result instanceof Map ? result.get('file').length : null });
   }
 
   @OnJobFailed([Heavy, Timed, Bounded, TooBounded])
@@ -131,6 +177,7 @@ export function isolatedApp(options: QueueModuleOptions = {}): DynamicModule {
   const connection = JSON.parse(variable('DATABASE_CONNECTION')) as SqlConnectionOptions;
   const queues = KinetisQueueModule.forRoot({
     connections: { default: variable('IN_MEMORY') ? memory(features) : sql({ connection, ...features }) },
+    telemetry: { flush: async () => history.write('flush') },
     isolation: { maxProcesses: 1, ...(JSON.parse(variable('ISOLATION') || '{}') as object) },
     ...options,
   });

@@ -1,6 +1,6 @@
 import { defineJob } from '@kinetis/nestjs-queue';
 
-/** `act` names what the handler does, in isolated-app.module.ts. */
+/** `act` names what the handler does, or several things joined by `+`, in isolated-app.module.ts. */
 export interface Act {
   readonly act: string;
   readonly secret?: string;
@@ -12,5 +12,5 @@ export class Heavy extends defineJob<Act>('Heavy', HEAVY) {}
 export class Timed extends defineJob<Act>('Timed', { ...HEAVY, timeoutSeconds: 1 }) {}
 export class Bounded extends defineJob<Act>('Bounded', { ...HEAVY, isolated: { maxMemoryMb: 300 } }) {}
 export class TooBounded extends defineJob<Act>('TooBounded', { ...HEAVY, isolated: { maxMemoryMb: 1 } }) {}
-export class Plain extends defineJob<Act>('Plain', { queue: 'plain' }) {}
+export class Plain extends defineJob<Act>('Plain', { queue: 'plain', sensitive: ['secret'] }) {}
 export class Workflow extends defineJob<Act>('Workflow', { queue: 'plain', steps: true }) {}

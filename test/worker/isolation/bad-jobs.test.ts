@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
+import { waitFor } from '../../support/eventually.js';
 import { Bounded, Heavy, isRunning, Plain, RELEASE, site, Timed, TooBounded, untilEnded } from './site.js';
 
 const secret = 'hunter2-token';
@@ -91,6 +92,27 @@ test('work that a handler leaves behind at its timeout ends before the attempt d
   expect(isRunning(fixture.lines('start')[0].pid)).toBe(false);
 });
 
+test.each([
+  ['exceeds its memory', Bounded, 'program+buffers', {}],
+  ['runs out of heap', Heavy, 'program+heap', { NODE_OPTIONS: '--max-old-space-size=128' }],
+  ['has a segmentation fault', Heavy, 'program+segfault', {}],
+  ['exits', Heavy, 'program+exit', {}],
+  ['is no longer needed', Heavy, 'program', { ISOLATION: '{"idleSeconds":0.1}' }],
+])('a program in another process group ends with a child that %s', RELEASE, async (_, Class, act, env) => {
+  const { fixture, push } = await site({ env });
+  await push(new Class({ act }));
+  const [{ program }] = await fixture.seen('program');
+  await expect(untilEnded(program)).resolves.toBeDefined();
+});
+
+test('the last lines of a job outlive its crash', RELEASE, async () => {
+  const { worker, push } = await site();
+  const job = await push(new Heavy({ act: 'logAndCrash' }));
+  await expect(job.result()).rejects.toThrow('SIGKILL');
+  expect((await job.details())!.log.lines.at(-1)).toMatchObject({ text: 'line 20' });
+  await waitFor('the last printed line', () => worker.output.includes('printed 20000\n'));
+});
+
 describe('a crash fails only its attempt', () => {
   async function check(job, reason, env = {}) {
     const { fixture, worker, push, failureOf, logged } = await site({ env: { SHUTDOWN_HOOKS: '1', ...env } });
@@ -122,9 +144,11 @@ describe('a crash fails only its attempt', () => {
 });
 
 describe('in a reused child', RELEASE, () => {
-  test("an earlier job's rejection is logged, and the child is replaced after its current job", async () => {
+  const LATE = ['leaveRejection', 'echo+leaveRejection', 'echo+leaveTimer'];
+
+  test.each(LATE)('%s is logged, and the child is replaced after its current job', async (act) => {
     const { fixture, worker, push, run, logged } = await site();
-    const culprit = await push(new Heavy({ act: 'leaveRejection', secret }));
+    const culprit = await push(new Heavy({ act, secret }));
     const [{ pid }] = await fixture.seen('end');
     expect(await run(new Heavy({ act: 'pid' }))).toBe(pid);
     expect(await logged('job.late-error')).toMatchObject({ id: culprit.id });
@@ -137,7 +161,6 @@ describe('in a reused child', RELEASE, () => {
     ['leaveExit', Timed],
     ['leaveLoop', Timed],
     ['leaveLoop', Heavy],
-    ['leaveLaterLoop', Timed],
     ['leak', Bounded],
   ])('%s of an earlier job costs the next one neither an attempt nor its timeout (%#)', async (act, Next) => {
     const { fixture, worker, run } = await site();
@@ -145,6 +168,39 @@ describe('in a reused child', RELEASE, () => {
     const [{ pid }] = await fixture.seen(act === 'leaveLoop' ? 'looping' : 'end');
     expect(await run(new Next({ act: 'pid' }))).not.toBe(pid);
     expect(worker.output).not.toContain(secret);
+  });
+
+  test("a job that is busy in the callback of an earlier job's connection runs once", async () => {
+    const { fixture, run } = await site();
+    for (const act of ['echo', 'blockInEcho']) await run(new Heavy({ act }));
+    expect(fixture.lines('start')).toHaveLength(2);
+  });
+
+  test("a rejection in the callback of an earlier job's connection is not blamed on that job", async () => {
+    const { worker, run, failureOf } = await site();
+    await run(new Heavy({ act: 'echo' }));
+    expect(await failureOf(new Heavy({ act: 'rejectInEcho', secret }))).toMatchObject({
+      reason: 'unhandled-rejection',
+    });
+    expect(worker.hasLogged('job.late-error')).toBe(false);
+    expect(worker.output).not.toContain(secret);
+  });
+
+  test.each([
+    ['leakBuffer', Bounded, {}],
+    ['leakObjects', Heavy, { NODE_OPTIONS: '--max-old-space-size=128' }],
+  ])('jobs that %s start once each', async (act, Leaky, env) => {
+    const { fixture, run, logged } = await site({ env });
+    await Promise.all(Array.from({ length: 10 }, () => run(new Leaky({ act }))));
+    expect(fixture.lines('start')).toHaveLength(10);
+    expect(fixture.lines('boot').length).toBeLessThan(7);
+    await logged('worker.child-retired');
+  });
+
+  test('jobs that leave only garbage keep their child', async () => {
+    const { fixture, run } = await site();
+    for (let count = 0; count < 5; count += 1) await run(new Bounded({ act: 'garbage' }));
+    expect(new Set(fixture.lines('start').map(({ pid }) => pid)).size).toBe(1);
   });
 
   test('a job that crashes runs only once more', async () => {

@@ -23,6 +23,7 @@ test.each([
       'boot',
       'start',
       'end',
+      'flush',
       'destroy',
     ]);
     expect(isRunning(pid)).toBe(false);
@@ -82,6 +83,25 @@ test('children run side by side up to their limit, end when idle, and start agai
   expect(new Set((await fixture.seen('end', 3)).map(({ pid }) => pid))).toEqual(new Set(pids));
   for (const pid of pids) await untilEnded(pid);
   expect(pids).not.toContain(await run(new Heavy({ act: 'pid' })));
+});
+
+test.each([1, 2])('a child ends after %i jobs if that is its limit', async (maxJobsPerProcess) => {
+  const { fixture, run } = await site({ env: { ISOLATION: JSON.stringify({ maxJobsPerProcess }) } });
+  const pids = await Promise.all([1, 2, 3, 4].map(() => run(new Heavy({ act: 'pid' }))));
+  expect(new Set(pids).size).toBe(4 / maxJobsPerProcess);
+  await fixture.seen('destroy', 4 / maxJobsPerProcess);
+  expect(fixture.lines('start')).toHaveLength(4);
+});
+
+test("a job starts after its child's boot, also if it needs a second child", async () => {
+  const { fixture, push } = await site({ env: { SLOW_BOOT: '1' } });
+  for (const act of ['leaveExit', 'pid']) {
+    const job = await push(new Heavy({ act }));
+    await job.result();
+    const { startedAt } = (await job.status())!;
+    expect(Number(startedAt)).toBeGreaterThan(fixture.lines('boot').at(-1)!.at + 400);
+  }
+  expect(fixture.lines('boot')).toHaveLength(3);
 });
 
 test('a child that cannot boot fails no job, and holds up no plain job of the queue', async () => {

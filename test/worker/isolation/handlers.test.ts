@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Job } from '../../../lib/index.js';
+import { waitFor } from '../../support/eventually.js';
 import { Heavy, openSite, Plain, RELEASE, site, Workflow } from './site.js';
 
 const secret = 'hunter2-token';
@@ -30,6 +31,29 @@ describe('in a child', () => {
     const job = await shared.push(new Heavy({ act: 'unstorable' }));
     await expect(job.result()).rejects.toMatchObject({ code: 'UNSERIALIZABLE_RESULT' });
     expect(await job.status()).toMatchObject({ state: 'succeeded' });
+  });
+
+  test('listeners get a copy of such a result, unless it is too large', async () => {
+    const lengths = [];
+    for (const act of ['smallCopy', 'largeCopy']) {
+      const { id } = await shared.push(new Heavy({ act }));
+      const event = await waitFor(act, () => shared.fixture.lines('result').find((each) => each.id === id));
+      lengths.push(event.fileLength);
+    }
+    expect(lengths).toEqual([1_000_000, null]);
+    await shared.logged('job.result-not-copied');
+  });
+
+  test('a flood of progress and log calls ends as it would in the worker', async () => {
+    const outcomes = [];
+    for (const Class of [Heavy, Plain]) {
+      const job = await shared.push(new Class({ act: 'flood', secret }));
+      await job.result();
+      const { progress, log } = (await job.details())!;
+      outcomes.push({ progress, dropped: log.dropped, lines: log.lines.map(({ text }) => text) });
+    }
+    expect(outcomes[0]).toEqual(outcomes[1]);
+    expect(outcomes[0]).toMatchObject({ progress: 100_000, dropped: 99_801 });
   });
 
   test('a subclass of FailJobException ends the retries, and the failure hook gets it in the worker', async () => {

@@ -1,22 +1,12 @@
-import { spawnSync } from 'node:child_process';
 import { onTestFinished } from 'vitest';
 import type { PushableJob, PushOptions } from '../../../lib/index.js';
 import { waitFor } from '../../support/eventually.js';
 import { ProcessFixture } from '../../support/processes/process-fixture.js';
 
 export * from '../../support/apps/isolated.jobs.js';
+export * from '../../support/processes/running.js';
 
 export const RELEASE = { tags: ['release'] };
-
-/** A container may have no process that reaps orphans, so a zombie counts as ended. */
-export function isRunning(pid: unknown): boolean {
-  const { stdout, error } = spawnSync('ps', ['-o', 'stat=', '-p', String(pid)], { encoding: 'utf8' });
-  if (error) throw error;
-  return /^[^Z]/.test(stdout.trim());
-}
-
-export const untilEnded = (pid: unknown, deadlineMs?: number) =>
-  waitFor('a process to end', () => !isRunning(pid), deadlineMs);
 
 /** A real worker on SQLite, which has three slots and at most one child. */
 export async function openSite({

@@ -30,9 +30,9 @@ test('SIGTERM lets the jobs of every connection finish before the application cl
   expect(await sizes()).toEqual([1, 2]);
 });
 
-test('a second SIGTERM requeues the jobs of every connection', async () => {
+test('a second signal requeues the jobs of every connection', async () => {
   const { worker, sizes } = await stopWhileRunning();
-  worker.signal('SIGTERM');
+  worker.signal('SIGINT');
   expect(await worker.exit()).toBe(1);
   expect(await sizes()).toEqual([3, 3]);
 });

@@ -97,7 +97,7 @@ describe('a worker that is stopped during a job', () => {
       await fixture.seen('start');
       worker.signal('SIGTERM');
       await waitFor('the stop in the log', () => worker.hasLogged('worker.stopping'));
-      worker.signal('SIGTERM');
+      worker.signal('SIGINT');
       expect(await worker.exit()).toBe(1);
       expect(await queue.counts('work')).toMatchObject({ ready: 1, reserved: 0 });
       expect(await new QueueConsumer(queue).pop(45, ['work'])).toMatchObject({ attempts: 1 });

@@ -45,7 +45,7 @@ function settledTwice(evidence: Evidence, deliveries: readonly Delivery[]): read
  */
 function isSettledAgain({ facts, faults }: Evidence, { process, settled, again }: Delivery): boolean {
   if (settled?.kind !== 'settle-ok') return false;
-  const isForced = faults.some(({ line }) => line.fault === 'second-sigterm' && line.of === process);
+  const isForced = faults.some(({ line }) => line.fault === 'second-signal' && line.of === process);
   const isSlow = faults.some(({ line }) => line.fault === 'slow');
   const mayRequeue = isForced || isSlow || facts.jobsWait === true;
   return again.some(

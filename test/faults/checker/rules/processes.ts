@@ -12,7 +12,7 @@ export const processes: Rule = ({ entries, faults, deliveries }) =>
     if (entry.kind !== 'exit' || entry.code === 0) return [];
     const own = faults.filter(({ line }) => line.of === entry.of);
     if (own.some(endsProcess)) return [];
-    if (entry.code === 1 && own.some(({ line }) => line.fault === 'second-sigterm')) return [];
+    if (entry.code === 1 && own.some(({ line }) => line.fault === 'second-signal')) return [];
     // A worker that gets SIGTERM while booting holds no jobs, so it need not shut down gracefully.
     const isIdle = deliveries.every(({ process }) => process !== entry.of);
     if (entry.signal === 'SIGTERM' && isIdle && own.some(({ line }) => line.fault === 'sigterm')) return [];
@@ -29,7 +29,7 @@ export const stops: Rule = (evidence) =>
     if (entry.kind !== 'exit') return [];
     const own = evidence.faults.filter(({ line }) => line.of === entry.of);
     if (own.some(endsProcess)) return [];
-    const forced = own.some(({ line }) => line.fault === 'second-sigterm');
+    const forced = own.some(({ line }) => line.fault === 'second-signal');
     const unsettled = evidence.deliveries.filter(
       ({ process, settled }) => process === entry.of && settled === null,
     );

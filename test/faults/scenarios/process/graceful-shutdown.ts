@@ -6,14 +6,14 @@ import type { Busy, FaultRun } from '../../run/fault-run.js';
 const LONG_JOBS: readonly number[] = [30, 60, 90];
 const LONG_MS = 4_000;
 
-/** One worker gets SIGTERM during a job and finishes it. Another gets a second SIGTERM and requeues its job. */
+/** One worker gets SIGTERM during a job and finishes it. Another gets a second signal and requeues its job. */
 export const gracefulShutdown: Scenario = {
   name: 'graceful-shutdown',
   title: 'SIGTERM in mid-job, then a second',
   needs: NEEDS_NOTHING,
   expectedHits: [
     { fault: 'sigterm', while: 'delivery', times: 2 },
-    { fault: 'second-sigterm', while: 'delivery', times: 1 },
+    { fault: 'second-signal', while: 'delivery', times: 1 },
   ],
   reason: everywhere,
   plan: (_random, job) => (LONG_JOBS.includes(job) ? { kind: 'slow-once', durationMs: LONG_MS } : {}),
@@ -24,7 +24,6 @@ export const gracefulShutdown: Scenario = {
     run.startWorker();
     const { worker: second } = await longJob(run);
     run.requestStop(second);
-    // The kernel merges two signals that arrive together.
     await waitFor('the worker to receive the first signal', () => second.output.includes('worker.stopping'));
     run.forceStop(second);
     run.startWorker();
