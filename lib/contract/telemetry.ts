@@ -107,7 +107,7 @@ export interface QueueTelemetry {
   startJob?(job: QueuedJob, connection: string): JobSpan;
   /** Called in the process of an isolated job, to run its handler in the context of the span that the worker has started. */
   continueJob?(job: QueuedJob, carrier: Readonly<Record<string, string>>): Pick<JobSpan, 'run'>;
-  /** Called when the process of isolated jobs ends, to export what it has recorded. It gets 3 seconds. */
+  /** Called before a process of `runWorker()` exits, to export what it has recorded. It gets 3 seconds. */
   flush?(): Promise<void>;
   /** Called in the context of the job's span. A step that is replayed has no span. */
   startStep?(job: QueuedJob, step: StepDescription): StepSpan;

@@ -16,7 +16,7 @@ const expected = [
   /^(package\.json|LICENSE|README\.md|CHANGELOG\.md|SECURITY\.md)$/,
   /^dist\/lib\/.+\.(js|d\.ts)$/,
   /^docs\/.+\.(md|svg|png)$/,
-  /^docs\/deploying\/.*(Dockerfile|\.(ya?ml|service))$/,
+  /^docs\/deploying\/.*(Dockerfile|\.(ya?ml|service|cjs))$/,
   /^migrations\/.+\.(sql|js|ts|md)$/,
 ];
 

@@ -53,7 +53,7 @@ describe('an error', () => {
 
   async function isBlamed(error: unknown, msAfterSignal: number): Promise<boolean> {
     const signal = new StopSignal();
-    void sleep(Math.max(-msAfterSignal, 0)).then(() => signal.receive());
+    setTimeout(() => signal.receive(), Math.max(-msAfterSignal, 0));
     await sleep(Math.max(msAfterSignal, 0));
     return (await signal.hasCaused(error)) ?? false;
   }

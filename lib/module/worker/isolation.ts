@@ -15,7 +15,7 @@ import {
 import type { ConnectionDirectory } from '../../queue/index.js';
 import { callForChild, ChildPool } from '../../worker/index.js';
 import type { IsolationOptions } from '../queue-module-options.js';
-import { mainScript } from './main-script.js';
+import { mainScript } from './pm2.js';
 
 const PATH = 'KinetisQueueModule: isolation';
 

@@ -10,6 +10,7 @@ import type { ApplicationModule } from './shutdown-order.js';
 import {
   countNestSchedules,
   createApplication,
+  flushTelemetry,
   queueApplicationOf,
   type RunWorkerOptions,
 } from './worker-application.js';
@@ -44,11 +45,14 @@ export async function runChild(
     };
     parent.notify('booted', countNestSchedules(app));
   });
-  const { telemetry } = queueApplicationOf(app).settings;
   // An exporter that hangs must not keep the shutdown hooks from running. The worker limits the time of both.
-  for (const closing of await Promise.allSettled([(async () => telemetry?.flush?.())(), app.close()]))
-    if (closing.status === 'rejected')
-      log.worker('error', 'worker.close-failed', { error: errorText(closing.reason).message });
+  const flushing = flushTelemetry(queueApplicationOf(app).settings.telemetry, log);
+  await app
+    .close()
+    .catch((error: unknown) =>
+      log.worker('error', 'worker.close-failed', { error: errorText(error).message }),
+    );
+  await flushing;
   return 0;
 }
 

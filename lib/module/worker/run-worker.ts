@@ -11,6 +11,7 @@ import {
   SchemaOutdatedException,
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
 import { onStopSignals } from '../../internal/signals.js';
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
@@ -24,6 +25,7 @@ import {
 } from '../../worker/index.js';
 import { readFlags } from '../configuration/flags.js';
 import { inspectEnvironment } from '../configuration/inspect-environment.js';
+import { withDefaults } from '../configuration/option.js';
 import {
   type GivenWorkerOptions,
   readWorkerEnvironment,
@@ -42,13 +44,14 @@ import {
   workerNameOf,
 } from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
-import { mainScript } from './main-script.js';
+import { killTimeoutSeconds, mainScript } from './pm2.js';
 import { runChild } from './run-child.js';
 import { type ApplicationModule, WorkerDrain } from './shutdown-order.js';
 import { untilEmpty } from './until-empty.js';
 import {
   countNestSchedules,
   createApplication,
+  flushTelemetry,
   queueApplicationOf,
   type RunWorkerOptions,
   useLogger,
@@ -118,6 +121,10 @@ const LIVE_WITHIN_SECONDS = 90;
 const FORCED_END_MS = 3_500;
 /** How long providers may take to be destroyed after a forced stop. */
 const FORCED_CLOSE_MS = 1_000;
+/** How long the export of the last spans and metrics may take. */
+const FLUSH_MS = 3_000;
+/** A forced stop and the close of the application follow the shutdown timeout. */
+const SHUTDOWN_MARGIN_SECONDS = 10;
 
 /** One run of `runWorker()`, from creating the application to closing it. */
 class WorkerProcess {
@@ -176,7 +183,9 @@ class WorkerProcess {
       await this.#options.configure?.(app);
       this.#flushLogs();
       const exitCode = await this.#work(app, drain);
+      const { settings } = queueApplicationOf(app);
       await this.#close(app);
+      if (!this.#forced) await endsWithin(FLUSH_MS, flushTelemetry(settings.telemetry, this.#log));
       // A second signal can arrive between the end of the worker and the start of the close.
       return this.#forced && exitCode === 0 ? 1 : exitCode;
     } catch (error) {
@@ -219,6 +228,7 @@ class WorkerProcess {
     const served = workers.all().map(({ connection }) => connections.get(connection));
     this.#warnOfUnserved(application, served);
     this.#warnOfSchedules(app);
+    this.#warnOfEarlyKill();
     const leases = served.map(({ backend }) => backend.leaseSeconds ?? LIVE_WITHIN_SECONDS);
     const health = await this.#listen(workers, Math.max(...leases));
     try {
@@ -283,6 +293,16 @@ class WorkerProcess {
       reason:
         'every worker process repeats them. Use provideSchedules() to run each once (see docs/guides/schedules.md), or pass ' +
         'runWorker() a module that does not import ScheduleModule.forRoot().',
+    });
+  }
+
+  #warnOfEarlyKill(): void {
+    const { shutdownTimeoutSeconds } = withDefaults(WORKER_OPTIONS, this.#given);
+    if (killTimeoutSeconds() > shutdownTimeoutSeconds) return;
+    this.#log.worker('warn', 'worker.killed-early', {
+      reason:
+        `PM2 waits ${killTimeoutSeconds()} s, and the worker's shutdown timeout is ${shutdownTimeoutSeconds} s. Set ` +
+        `PM2's kill_timeout to ${(shutdownTimeoutSeconds + SHUTDOWN_MARGIN_SECONDS) * 1_000}.`,
     });
   }
 

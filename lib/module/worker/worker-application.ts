@@ -1,7 +1,8 @@
 // The Nest application of `runWorker()`, which a worker and its children create in the same way.
 import { type INestApplicationContext, Logger, type LoggerService, type LogLevel } from '@nestjs/common';
 import { ModulesContainer, NestFactory } from '@nestjs/core';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { QueueConfigurationException, type QueueTelemetry } from '../../contract/index.js';
+import type { WorkerLog } from '../../worker/index.js';
 import { QueueApplication } from '../queue-application.js';
 import { defaultLogger } from './default-logger.js';
 import { type AddWorkers, type ApplicationModule, WorkerRootModule } from './shutdown-order.js';
@@ -58,6 +59,15 @@ export function queueApplicationOf(app: INestApplicationContext): QueueApplicati
       'runWorker(): the module has no queues. Import KinetisQueueModule.forRoot() or forRootAsync() in it.',
       { cause: error },
     );
+  }
+}
+
+/** Exports the last spans and metrics before the process exits. Never rejects. */
+export async function flushTelemetry(telemetry: QueueTelemetry | null | undefined, log: WorkerLog): Promise<void> {
+  try {
+    await telemetry?.flush?.();
+  } catch (error) {
+    log.observerFailed('telemetry.flush', error, null);
   }
 }
 

@@ -90,6 +90,7 @@ const WORKER_MESSAGES = {
   'worker.runs-schedules': 'The worker also runs the schedules of @nestjs/schedule',
   'worker.no-shutdown-hooks':
     'SIGTERM would end this process without waiting for its running jobs. Call app.enableShutdownHooks() in main.ts',
+  'worker.killed-early': 'At a stop, PM2 would kill this worker while it waits for its running jobs',
   'worker.connection-lost': 'The server is unavailable',
   'worker.connection-restored': 'The server is available again',
   'worker.stopping': 'The worker received a stop signal',

@@ -1,6 +1,6 @@
 // The release step `programs` runs PM2 itself.
 import { afterEach, expect, test, vi } from 'vitest';
-import { mainScript } from '../../lib/module/worker/main-script.js';
+import { mainScript } from '../../lib/module/worker/pm2.js';
 
 const { argv } = process;
 const [CLUSTER, FORK] = ['/pm2/lib/ProcessContainer.js', '/pm2/lib/ProcessContainerFork.js'];

@@ -1,5 +1,8 @@
+// What a worker needs to know if PM2 has started it.
+
 /** PM2 runs one of these files, which then loads the application's. */
 const PM2_WRAPPER = /[\\/]ProcessContainer(Fork)?(Bun)?\.js$/;
+const DEFAULT_KILL_TIMEOUT_MS = 1_600;
 
 /** The file that started this process, and its arguments. Under PM2, `process.argv` has neither. */
 export function mainScript(): { readonly path: string | undefined; readonly args: string[] } {
@@ -11,4 +14,11 @@ export function mainScript(): { readonly path: string | undefined; readonly args
   // In cluster mode, the arguments of `pm2-runtime` come first. The variable has the application's, joined by commas.
   const first = [...args, ''].findIndex((_, index) => args.slice(index).join() === given);
   return { path: script, args: args.slice(Math.max(first, 0)) };
+}
+
+/** How long PM2 waits for a stopping process before it kills it. It is Infinity without PM2. */
+export function killTimeoutSeconds(): number {
+  if (!PM2_WRAPPER.test(process.argv[1] ?? '')) return Infinity;
+  const { kill_timeout: own, PM2_KILL_TIMEOUT: general } = process.env;
+  return (Number(own) || Number(general) || DEFAULT_KILL_TIMEOUT_MS) / 1_000;
 }
