@@ -392,20 +392,27 @@ describe('a worker process', () => {
     [undefined, [], 1],
     ['35000', [], 0],
     ['35000', ['--shutdown-timeout=60'], 1],
-  ])('under PM2 with the kill_timeout %s and the flags %j gives %i warnings', async (timeout, flags, count) => {
-    const { argv } = process;
-    onTestFinished(() => void ((process.argv = argv), vi.unstubAllEnvs()));
-    process.argv = ['node', '/pm2/lib/ProcessContainerFork.js'];
-    vi.stubEnv('kill_timeout', timeout);
-    const run = start(application(), ['--once', '--poll-timeout=0.01', ...flags]);
-    await run.ended;
-    expect(run.log.event('worker.killed-early')).toHaveLength(count);
-  });
+  ])(
+    'under PM2 with the kill_timeout %s and the flags %j gives %i warnings',
+    async (timeout, flags, count) => {
+      const { argv } = process;
+      onTestFinished(() => void ((process.argv = argv), vi.unstubAllEnvs()));
+      process.argv = ['node', '/pm2/lib/ProcessContainerFork.js'];
+      vi.stubEnv('kill_timeout', timeout);
+      const run = start(application(), ['--once', '--poll-timeout=0.01', ...flags]);
+      await run.ended;
+      expect(run.log.event('worker.killed-early')).toHaveLength(count);
+    },
+  );
 
   test('flushes its telemetry before it exits, and survives an error of that', async () => {
     const flush = vi.fn<() => Promise<void>>(() => Promise.reject(new Error('The collector is down.')));
     const queues = KinetisQueueModule.forRoot({ connections: { default: memory() }, telemetry: { flush } });
-    const run = start({ module: class AppModule {}, imports: [queues] }, ['--once', '--poll-timeout=0.01']);
+    const run = start({ module: class AppModule {}, imports: [queues] }, [
+      '--queue=mail',
+      '--once',
+      '--poll-timeout=0.01',
+    ]);
     expect(await run.ended).toBe(0);
     expect(flush).toHaveBeenCalledOnce();
     expect(run.log.event('worker.observer-failed')).toHaveLength(1);

@@ -63,7 +63,10 @@ export function queueApplicationOf(app: INestApplicationContext): QueueApplicati
 }
 
 /** Exports the last spans and metrics before the process exits. Never rejects. */
-export async function flushTelemetry(telemetry: QueueTelemetry | null | undefined, log: WorkerLog): Promise<void> {
+export async function flushTelemetry(
+  telemetry: QueueTelemetry | null | undefined,
+  log: WorkerLog,
+): Promise<void> {
   try {
     await telemetry?.flush?.();
   } catch (error) {
