@@ -16,6 +16,8 @@ const realImmediate = setImmediate;
 export class Process {
   killedAt = Infinity;
   frozenUntil = 0;
+  /** A stop signal has ended the programs that its jobs run. */
+  hasLostPrograms = false;
 
   constructor(readonly name: string) {}
 

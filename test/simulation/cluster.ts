@@ -13,7 +13,7 @@ import {
   QueueWorkers,
 } from '../../lib/index.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
-import { Handlers } from './handlers.js';
+import { Handlers, SIGNALLED } from './handlers.js';
 import { broken, type Ledger, SHUTDOWN_MS } from './ledger.js';
 import { type Fault, STRANGER } from './plan.js';
 import type { Servers } from './servers.js';
@@ -106,13 +106,19 @@ export class Cluster {
     if (type === 'kill') member.kill();
     else
       void member.ready
-        .then((opened) => opened.close())
+        .then((opened) => this.#stop(member, opened))
         .then(() => (this.ledger.note('has stopped'), this.#apply(member, { type: 'kill' })));
     if (!member.isRetired && this.#workers.includes(member))
       runIn(HOST, Math.min(ms, 2_000), () =>
         member.version === STRANGER ? this.startStrangers(1) : this.startWorkers(1),
       );
     member.isRetired = true;
+  }
+
+  /** With `signalsPrograms`, the platform signals every process, as PM2 and Heroku do. */
+  #stop(member: Member, opened) {
+    if (this.ledger.settings.signalsPrograms) member.hasLostPrograms = true;
+    return opened.close();
   }
 
   async #boot(member: Member) {
@@ -189,11 +195,15 @@ export class Cluster {
     return { workers: application.get(QueueWorkers), close: () => application.close() };
   }
 
-  readonly #report = ({ id, event, step }) => {
+  readonly #report = ({ id, event, step, error }) => {
     for (const job of clock.process.isAlive ? this.ledger.withId(id) : []) {
       job.reports.push({ at: clock.now, event, step });
       if (event === 'job.not-rebuilt' && clock.process.version === STRANGER)
         this.ledger.tag('postponed', job);
+      // A job that has lost its lease spends its attempt, whatever it throws.
+      const isCounted = /^job\.(threw|step-threw|failed)$/.test(event) && error?.includes(SIGNALLED);
+      if (isCounted && !job.reports.some((each) => each.event === 'job.lease-lost'))
+        this.ledger.report(broken`wrong-attempt: The stop signal costs ${job} an attempt.`);
       if (event === 'job.undo-failed') this.ledger.tag('undo-failed', job);
       if (SHOWN_LOGS.test(event)) this.ledger.note(`logs ${event} for ${job}`);
     }

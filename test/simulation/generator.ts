@@ -47,7 +47,11 @@ export function randomMix(seed: number): Plan {
   const [settings, events] = [generator.settings(), generator.events()];
   return {
     seed,
-    settings: { ...settings, hasChunks: JSON.stringify(events).includes('"chunk"') || undefined },
+    settings: {
+      ...settings,
+      hasChunks: JSON.stringify(events).includes('"chunk"') || undefined,
+      signalsPrograms: seed % 2 === 1 || undefined,
+    },
     events,
   };
 }

@@ -8,6 +8,8 @@ import { type Code, type StepPlan, STRANGER, VOCABULARY } from './plan.js';
 /** Longer than any lease or timeout. */
 export const HANG_MS = 15_000;
 
+export const SIGNALLED = 'The program was signalled.';
+
 /** The pauses after 429 responses, in turn. The short one must not end the long one. */
 const THROTTLE_SECONDS = [3, 1];
 
@@ -267,6 +269,12 @@ export class Handlers {
     if (does === 'crash') this.hit(process, 'kill');
     try {
       await (does === 'hang' ? sleep(HANG_MS) : sleep(ms, ms > 1_000 ? signal : undefined));
+      // The BullMQ classes count every error, as BullMQ does.
+      if (process.hasLostPrograms && (fields.delivery || step) && !signal.aborted) {
+        Object.assign(run, { abortedAt: clock.now, abortReason: 'stop signal' });
+        ledger.tag('signalled', job);
+        throw Object.assign(new Error(SIGNALLED), { signal: 'SIGTERM' });
+      }
       run.outcome = does === 'hang' ? 'ok' : does;
       if (does === 'throttle') await this.#throttle(fields.delivery);
       if (does === 'throw') throw Object.assign(new Error('Planned.'), { code: 'PLANNED' });

@@ -13,6 +13,10 @@ export const badJobMutants: SourceMutants = {
     patches: patch('hooks/worker-features', '    alone,\n', ''),
     caughtBy: { simulation: 'neighbour-failed' },
   },
+  'a program that the stop signal has ended costs its job an attempt': {
+    patches: patch('delivery/stop-signal', 'if (end === null) return undefined;', 'return undefined;'),
+    caughtBy: { simulation: 'wrong-attempt' },
+  },
   'a blocked child outlives its worker': {
     patches: patch('isolation/child-guard', 'while (hasParent()) {', 'while (true) {'),
     caughtBy: { scenario: 'isolated-killed', target: 'sqlite', seed: 1, rules: ['orphan'] },
