@@ -42,7 +42,7 @@ export interface DeliveryOutcome {
   readonly jobFailed: boolean;
   /** True if the job was removed because it is cancelled. `became` is then `failed`, without a cause or an error. */
   readonly cancelled?: boolean;
-  /** How much of the span the job spent waiting for the other jobs of its chunk. */
+  /** How much of the span the job spent waiting for the other jobs of its chunk, or for a new child process. */
   readonly chunkWaitMs?: number;
   /** The strings in `@Sensitive()` arguments. They must not appear in a recorded error. */
   secrets(): readonly string[];

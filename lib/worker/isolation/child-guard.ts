@@ -9,6 +9,7 @@ import { MEMORY_NOTICE, PARENT_VARIABLE, parentChannel } from './protocol.js';
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGUSR2'];
 /** `enableShutdownHooks()` listens for these too. With a listener, native code that crashes would hang instead. */
 const CRASH_SIGNALS = ['SIGSEGV', 'SIGBUS', 'SIGILL', 'SIGFPE', 'SIGABRT', 'SIGTRAP'];
+const PROGRAMS_POLL_MS = 500;
 
 export const BYTES_IN_MB = 1_024 * 1_024;
 
@@ -105,10 +106,19 @@ function takeOverSignals(): void {
   });
 }
 
+/** A job may remove the listeners of its program, and the worker must never keep an id that the system could reuse. So this polls. */
 function reportPrograms(): void {
+  let programs: ChildProcess[] = [];
+  const report = (): void => {
+    programs = programs.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
+    parentChannel().notify(
+      'programs',
+      programs.flatMap(({ pid }) => pid ?? []),
+    );
+  };
   subscribe('child_process', (message) => {
-    const program = (message as { process: ChildProcess }).process;
-    program.once('spawn', () => parentChannel().notify('program', program.pid as number, true));
-    program.once('exit', () => parentChannel().notify('program', program.pid as number, false));
+    programs.push((message as { process: ChildProcess }).process);
+    queueMicrotask(report);
   });
+  setInterval(() => programs.length > 0 && report(), PROGRAMS_POLL_MS);
 }

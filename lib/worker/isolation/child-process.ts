@@ -41,6 +41,7 @@ export interface Exit {
 export interface RunListener {
   onStarted(): void;
   readonly delivery: {
+    readonly timeLimit: { pause(): void; restart(): void } | null;
     onProgress(value: unknown): Promise<void> | undefined;
     onLog(line: string, dropped: number): void;
     extend(seconds: number): Promise<void>;
@@ -69,7 +70,7 @@ export class Child {
   idleSince = -Infinity;
   readonly #maxRuns: number;
   /** The programs that it runs. After a crash, nothing else links those of other process groups to it. */
-  readonly #programs = new Set<number>();
+  #programs: readonly number[] = [];
   #process: ChildProcess | null = null;
   #channel: Channel<ChildMethods, ParentMethods> | null = null;
   #runs = 0;
@@ -181,11 +182,12 @@ export class Child {
       booted: (schedules) => this.#onBoot({ schedules }),
       bootFailed: (error) => this.#onBoot({ error }),
       started: () => this.#current?.listener.onStarted(),
+      ended: () => this.#current?.listener.delivery.timeLimit?.pause(),
       retire: () => {
         this.isRetired = true;
         owner.retire();
       },
-      program: (pid, isRunning) => void this.#programs[isRunning ? 'add' : 'delete'](pid),
+      programs: (pids) => void (this.#programs = pids),
       report: async (run, { progress, lines, dropped }) => {
         for (const [index, line] of lines.entries()) find(run)?.onLog(line, index === 0 ? dropped : 0);
         if (progress !== undefined) await find(run)?.onProgress(progress);

@@ -27,7 +27,9 @@ const MAX_LINE_LENGTH = 2_000;
 const CONNECTIONS = new Set(['TCPWRAP', 'TLSWRAP', 'PIPEWRAP', 'UDPWRAP', 'HTTP2SESSION', 'MESSAGEPORT']);
 /** Marks those resources, and everything that their callbacks start. */
 const VIA_CONNECTION = Symbol('kinetis-queue:via-connection');
-const isViaConnection = (): boolean => VIA_CONNECTION in executionAsyncResource();
+/** On Bun, the call would run the hook that has made it. */
+const isViaConnection = (): boolean =>
+  process.versions['bun'] === undefined && VIA_CONNECTION in executionAsyncResource();
 
 interface Dependencies extends Omit<WorkerDependencies, 'connection'> {
   readonly parent: ParentChannel;
@@ -71,13 +73,13 @@ export class ChildRunner {
   async run(id: number, request: RunRequest): Promise<RunOutcome> {
     const { parent, registry, guard, inContext = (work) => work() } = this.#dependencies;
     const { queue, header, body, leaseSeconds, maxMemoryMb } = request;
-    if (request.confirmsStart) parent.notify('started');
     const before = this.#memory.usage(maxMemoryMb);
     // A job with another limit may have filled the process. A new process would not help the first job.
     const hasRoom =
       id === 1
         ? before.residentMb <= (maxMemoryMb ?? 0)
         : maxMemoryMb === undefined || this.#memory.hasRoomFor(body.class, maxMemoryMb, before);
+    if (request.confirmsStart) parent.notify('started');
     if (!hasRoom) return { type: 'tooLarge', memoryMb: before.residentMb };
     const log = this.#logOf(request);
     const reports = new ReportBuffer(parent, id);
@@ -93,7 +95,11 @@ export class ChildRunner {
     reports.flush();
     const after = this.#memory.usage(maxMemoryMb);
     this.#memory.noteJob(body.class, before, after, guard.peakMb);
-    if (outcome.type !== 'unhandled' && !this.#memory.hasRoomFor(body.class, maxMemoryMb, after)) {
+    const stopTimeout = (): void => parent.notify('ended');
+    if (
+      outcome.type !== 'unhandled' &&
+      !this.#memory.hasRoomFor(body.class, maxMemoryMb, after, stopTimeout)
+    ) {
       log.worker('log', 'worker.child-retired', { childPid: process.pid, job: body.class, maxMemoryMb });
       parent.notify('retire');
     }

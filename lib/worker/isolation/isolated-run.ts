@@ -40,7 +40,6 @@ type Holder = Omit<HeldDelivery, 'instance'> &
     readonly abortReason: Error | null;
     readonly isForcedToStop: boolean;
     readonly lease: { restore(): Promise<void> | undefined } | null;
-    readonly timeLimit: { pause(): void; restart(): void } | null;
     reschedule(): void;
     pauseClocks(): void;
     resumeClocks(now: number): void;

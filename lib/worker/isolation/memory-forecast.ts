@@ -31,13 +31,15 @@ export class MemoryForecast {
     });
   }
 
-  hasRoomFor(name: string, maxMemoryMb: number | undefined, now: Usage): boolean {
+  /** It calls `onSlow` before it collects garbage, which can take seconds. */
+  hasRoomFor(name: string, maxMemoryMb: number | undefined, now: Usage, onSlow?: () => void): boolean {
     const { residentMb = 0, heapMb = 0 } = this.#growths.get(name) ?? {};
     const fits = (used: Usage): boolean =>
       used.residentMb + residentMb <= (maxMemoryMb ?? 0) * USABLE.resident &&
       used.heapMb + heapMb <= this.#heapLimitMb * USABLE.heap;
     if (fits(now)) return true;
-    // That is much faster than a boot. Only the second collection waits until the memory of the first has been freed.
+    onSlow?.();
+    // Only the second collection waits until the memory of the first has been freed.
     setFlagsFromString('--expose-gc');
     runInNewContext('gc(); gc();');
     return fits(this.usage(maxMemoryMb));

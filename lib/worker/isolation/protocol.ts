@@ -72,10 +72,12 @@ export interface ParentMethods {
   booted(schedules: number): void;
   bootFailed(error: string): void;
   started(): void;
+  /** The job has ended, but its outcome may take a while. */
+  ended(): void;
   /** The child must get no further job. */
   retire(): void;
-  /** The child has started a program, or that program has ended. */
-  program(pid: number, isRunning: boolean): void;
+  /** The programs that the child has started, and that are still running. */
+  programs(pids: readonly number[]): void;
   report(run: number, report: Report): Promise<void>;
   extend(run: number, seconds: number): Promise<void>;
   pauseFor(run: number, call: string, group: string | null, seconds: number): Promise<void>;

@@ -10,6 +10,7 @@ export class ReportBuffer {
   readonly #parent: ParentChannel;
   readonly #run: number;
   #report: Report | null = null;
+  #sending: Promise<void> | undefined;
   #nextAt = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
@@ -18,10 +19,13 @@ export class ReportBuffer {
     this.#run = run;
   }
 
-  /** Returns a promise if the value is sent now. */
+  /** Returns a promise if a report was sent since the last call. A loop that awaits it lets its abort signal arrive. */
   progress(value: WireValue): Promise<void> | undefined {
     (this.#report ??= { lines: [], dropped: 0 }).progress = value;
-    return this.#sendIfDue();
+    this.#sendIfDue();
+    const sending = this.#sending;
+    this.#sending = undefined;
+    return sending;
   }
 
   log(line: string): void {
@@ -30,29 +34,25 @@ export class ReportBuffer {
       report.lines.shift();
       report.dropped += 1;
     }
-    this.#sendIfDue()?.catch(() => undefined);
+    this.#sendIfDue();
   }
 
   flush(): void {
-    this.#send()?.catch(() => undefined);
+    if (this.#report === null) return;
+    clearTimeout(this.#timer);
+    this.#nextAt = Math.max(this.#nextAt, performance.now() - RATE.burst * RATE.intervalMs) + RATE.intervalMs;
+    this.#sending = this.#parent.call('report', this.#run, this.#report);
+    this.#sending.catch(() => undefined);
+    this.#report = null;
+    this.#timer = undefined;
   }
 
   /** A handler may never yield to the timer, so each call checks the clock. */
-  #sendIfDue(): Promise<void> | undefined {
-    if (performance.now() >= this.#nextAt && !this.#parent.isFull) return this.#send();
+  #sendIfDue(): void {
+    if (performance.now() >= this.#nextAt && !this.#parent.isFull) return this.flush();
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
-      this.#sendIfDue()?.catch(() => undefined);
+      this.#sendIfDue();
     }, RATE.intervalMs);
-    return undefined;
-  }
-
-  #send(): Promise<void> | undefined {
-    const report = this.#report;
-    if (report === null) return undefined;
-    clearTimeout(this.#timer);
-    [this.#report, this.#timer] = [null, undefined];
-    this.#nextAt = Math.max(this.#nextAt, performance.now() - RATE.burst * RATE.intervalMs) + RATE.intervalMs;
-    return this.#parent.call('report', this.#run, report);
   }
 }

@@ -12,8 +12,8 @@ export type Packed = { readonly base64: string };
 /** The largest copy of a result or an error. Each property counts `ENTRY_BYTES`, and strings and buffers add their length. */
 export const MAX_COPY_MB = 5;
 const ENTRY_BYTES = 50;
-/** One part of an error may use this share of the remaining room, so that its small fields always fit. */
-const PART_SHARE = 0.1;
+/** The room of each field of an error. A string or a list in it may use half of what is left, so that its neighbours fit too. */
+const FIELD_BYTES = 512 * 1_024;
 /** The error of an HTTP client or an ORM can refer to most of the process, so only this many of its levels are copied. */
 const ERROR_DEPTH = 8;
 /** These may be inherited or not enumerable. */
@@ -29,6 +29,12 @@ type ErrorMark = { readonly own: string; readonly known: string; readonly hidden
 interface Node {
   readonly kind: keyof typeof EMPTY | ErrorMark;
   readonly entries: (readonly [key: unknown, value: unknown])[];
+}
+
+/** How many levels may follow a value, and the room that is left in the error's field that holds it. */
+interface Place {
+  readonly depth: number;
+  readonly field: { bytes: number };
 }
 
 let errorClasses: ReadonlyMap<string, ErrorConstructor> | undefined;
@@ -69,44 +75,56 @@ export function packError(error: unknown, redact: Redact = (text) => text): Pack
 /** Goes level by level, so the parts near the root get the room. Without `shorten`, it returns null if anything does not fit. */
 function flatten(
   root: unknown,
-  room: number,
+  bytes: number,
   shorten?: (text: string, length: number) => string,
 ): Packed | null {
-  const nodes = new Map<object, Node & { readonly index: number; readonly depth: number }>();
+  const nodes = new Map<object, Node & Place & { readonly index: number }>();
   let isWhole = true;
-  const roomForPart = (): number => (shorten ? Math.max(Math.floor(room * PART_SHARE), ENTRY_BYTES) : room);
-  const refer = (value: unknown, depth: number): unknown => {
+  const roomIn = (field: Place['field']): number =>
+    shorten ? Math.max(Math.floor(Math.min(field.bytes, bytes) / 2), ENTRY_BYTES) : bytes;
+  const spend = (field: Place['field'], size: number): void => {
+    field.bytes -= size;
+    bytes -= size;
+  };
+  const refer = (value: unknown, { field, depth }: Place): unknown => {
     if (typeof value === 'function' || typeof value === 'symbol') return undefined;
     if (typeof value === 'object' && value !== null && !isClonedWhole(value)) {
       if (!nodes.has(value)) {
         if (depth === 0) return undefined;
         const kind = kindOf(value);
         const levels = typeof kind === 'string' ? depth : Math.min(depth, ERROR_DEPTH + 1);
-        nodes.set(value, { kind, entries: [], index: nodes.size, depth: levels });
+        nodes.set(value, { kind, entries: [], index: nodes.size, depth: levels, field });
       }
       return [nodes.get(value)?.index];
     }
-    const fits = sizeOf(value) <= roomForPart();
-    const kept = fits ? value : typeof value === 'string' ? shorten?.(value, roomForPart()) : undefined;
+    const fits = sizeOf(value) <= roomIn(field);
+    const kept = fits ? value : typeof value === 'string' ? shorten?.(value, roomIn(field)) : undefined;
+    // This throws for a buffer that cannot be cloned, such as one that was transferred to a thread.
+    if (isBuffer(kept)) serialize(kept);
     isWhole &&= fits;
-    room -= sizeOf(kept);
+    spend(field, sizeOf(kept));
     return kept;
   };
-  const top = orUndefined(() => refer(root, Infinity));
-  for (const [source, { kind, entries, depth }] of nodes) {
-    const maxEntries = roomForPart() / ENTRY_BYTES;
+  const top = orUndefined(() => refer(root, { field: { bytes }, depth: Infinity }));
+  for (const [source, { kind, entries, index, depth, field }] of nodes) {
+    const hasFields = shorten !== undefined && (index === 0 || typeof kind !== 'string');
+    const maxEntries = (hasFields ? bytes / 2 : roomIn(field)) / ENTRY_BYTES;
     orUndefined(() => {
-      for (const entry of entriesOf(source, kind)) {
-        if (room < 0 || entries.length >= maxEntries) return void (isWhole = false);
-        room -= ENTRY_BYTES;
-        const below = entry[0] === 'cause' ? depth : depth - 1;
-        entries.push([orUndefined(() => refer(entry[0], below)), orUndefined(() => refer(entry[1], below))]);
+      for (const [key, value] of entriesOf(source, kind)) {
+        const place = {
+          field: hasFields ? { bytes: FIELD_BYTES } : field,
+          depth: key === 'cause' ? depth : depth - 1,
+        };
+        if (Math.min(bytes, place.field.bytes) < 0 || entries.length >= maxEntries)
+          return void (isWhole = false);
+        spend(place.field, ENTRY_BYTES);
+        entries.push([orUndefined(() => refer(key, place)), orUndefined(() => refer(value, place))]);
       }
     });
-    if (!isWhole && !shorten) break;
   }
   if (!isWhole && !shorten) return null;
-  return { base64: serialize([top, [...nodes.values()]]).toString('base64') };
+  const list = [...nodes.values()].map(({ kind, entries }) => ({ kind, entries }));
+  return { base64: serialize([top, list]).toString('base64') };
 }
 
 export function unpack({ base64 }: Packed): unknown {
@@ -128,17 +146,17 @@ export function unpack({ base64 }: Packed): unknown {
   return resolve(top);
 }
 
-function isClonedWhole(value: object): boolean {
-  return (
-    types.isDate(value) || types.isRegExp(value) || types.isArrayBuffer(value) || ArrayBuffer.isView(value)
-  );
+function isBuffer(value: unknown): value is ArrayBuffer | ArrayBufferView {
+  return types.isArrayBuffer(value) || ArrayBuffer.isView(value);
 }
 
-/** Throws for a buffer that was transferred to a thread, which cannot be cloned. */
+function isClonedWhole(value: object): boolean {
+  return types.isDate(value) || types.isRegExp(value) || isBuffer(value);
+}
+
 function sizeOf(value: unknown): number {
   if (typeof value === 'string') return value.length;
-  const isBuffer = types.isArrayBuffer(value) || ArrayBuffer.isView(value);
-  return isBuffer ? value.byteLength || serialize(value).length : 0;
+  return isBuffer(value) ? value.byteLength : 0;
 }
 
 function kindOf(value: object): Node['kind'] {

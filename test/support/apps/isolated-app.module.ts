@@ -1,7 +1,9 @@
 import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
+import vm from 'node:vm';
 import { type DynamicModule, Injectable, Logger } from '@nestjs/common';
 import {
   DeferJobException,
@@ -19,7 +21,7 @@ import {
 } from '@kinetis/nestjs-queue';
 import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
 import { History } from './history.js';
-import { type Act, Bounded, Heavy, Plain, Timed, TooBounded, Workflow } from './isolated.jobs.js';
+import { type Act, Bounded, Heavy, Patient, Plain, Timed, TooBounded, Workflow } from './isolated.jobs.js';
 
 const variable = (name: string): string => process.env[name] ?? '';
 export const history = new History(variable('HISTORY_FILE'));
@@ -85,17 +87,29 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
   leak: () => void kept.push(Buffer.alloc(300_000_000, 1)),
   leakBuffer: () => sleep(50, kept.push(Buffer.alloc(40_000_000, 1))),
   leakObjects: () => kept.push(Array.from({ length: 2_000_000 }, Math.random)),
+  // A garbage collection then takes as long as that of a heap of several gigabytes.
+  slowCollection: () => {
+    vm.runInNewContext = () => block(6_000);
+    syncBuiltinESMExports();
+  },
   garbage: () => sleep(50, Buffer.alloc(90_000_000, 1).length),
   echo: () => onEcho(() => undefined),
   blockInEcho: () => onEcho(() => block(6_000)),
   rejectInEcho: (_, __, secret) => onEcho(() => Promise.reject(new RangeError(secret))),
-  leaveTimer: () => leave(() => setImmediate(() => Promise.reject(new RangeError('late')))),
+  leaveTimer: () => leave(() => setImmediate(() => void Promise.reject(new RangeError('late')))),
   flood: (delivery, _, secret) => {
     for (let row = 1; row <= 100_000; row += 1) {
       delivery.log(`row ${row}`);
       void delivery.progress(row);
     }
     delivery.log(`${secret} `.repeat(1_000));
+  },
+  reportUntilAbort: async (delivery) => {
+    while (!delivery.signal.aborted) {
+      delivery.log('row');
+      await delivery.progress(1);
+    }
+    history.write('aborted', { code: (delivery.signal.reason as { code: string }).code });
   },
   logAndCrash: (delivery) => {
     for (let line = 1; line <= 20; line += 1) delivery.log(`line ${line}`);
@@ -146,7 +160,7 @@ class Handlers {
     history.write('destroy');
   }
 
-  @JobHandler([Heavy, Timed, Bounded, TooBounded, Plain, Workflow])
+  @JobHandler([Heavy, Timed, Patient, Bounded, TooBounded, Plain, Workflow])
   async run({ data: { act, secret = '' } }: { data: Act }, delivery: JobDelivery): Promise<unknown> {
     history.write('start', { act, attempt: delivery.attempts });
     onNextJob();

@@ -10,6 +10,7 @@ const HEAVY = { queue: 'heavy', isolated: true, sensitive: ['secret'] } as const
 
 export class Heavy extends defineJob<Act>('Heavy', HEAVY) {}
 export class Timed extends defineJob<Act>('Timed', { ...HEAVY, timeoutSeconds: 1 }) {}
+export class Patient extends defineJob<Act>('Patient', { ...HEAVY, timeoutSeconds: 5 }) {}
 export class Bounded extends defineJob<Act>('Bounded', { ...HEAVY, isolated: { maxMemoryMb: 300 } }) {}
 export class TooBounded extends defineJob<Act>('TooBounded', { ...HEAVY, isolated: { maxMemoryMb: 1 } }) {}
 export class Plain extends defineJob<Act>('Plain', { queue: 'plain', sensitive: ['secret'] }) {}

@@ -1,7 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
-import { Bounded, Heavy, isRunning, Plain, RELEASE, site, Timed, TooBounded, untilEnded } from './site.js';
+import {
+  Bounded,
+  Heavy,
+  isRunning,
+  Patient,
+  Plain,
+  RELEASE,
+  site,
+  Timed,
+  TooBounded,
+  untilEnded,
+} from './site.js';
 
 const secret = 'hunter2-token';
 
@@ -195,6 +206,12 @@ describe('in a reused child', RELEASE, () => {
     expect(fixture.lines('start')).toHaveLength(10);
     expect(fixture.lines('boot').length).toBeLessThan(7);
     await logged('worker.child-retired');
+  });
+
+  test('the check of the memory after a job does not count towards its timeout', async () => {
+    const { run, logged } = await site({ env: { NODE_OPTIONS: '--max-old-space-size=128' } });
+    await run(new Patient({ act: 'slowCollection+leakObjects+leakObjects+leakObjects' }));
+    expect(await logged('worker.child-retired')).toMatchObject({ job: 'Patient' });
   });
 
   test('jobs that leave only garbage keep their child', async () => {

@@ -71,12 +71,14 @@ describe('in a child', () => {
     expect(await shared.run(new Heavy({ act: 'defer' }))).toBe(1);
   });
 
-  test('the signal has the reason of a cancellation', async () => {
-    const starts = shared.fixture.lines('start').length;
-    const job = await shared.push(new Heavy({ act: 'obey' }));
+  test.each(['obey', 'reportUntilAbort'])('the signal has the reason of a cancellation (%s)', async (act) => {
+    const [starts, aborts] = ['start', 'aborted'].map((event) => shared.fixture.lines(event).length);
+    const job = await shared.push(new Heavy({ act }));
     await shared.fixture.seen('start', starts + 1);
     await job.cancel();
-    expect(await shared.fixture.seen('aborted')).toMatchObject([{ code: 'JOB_CANCELLED' }]);
+    expect((await shared.fixture.seen('aborted', aborts + 1)).at(-1)).toMatchObject({
+      code: 'JOB_CANCELLED',
+    });
   });
 
   test('a job of a flow reads the results before it', async () => {

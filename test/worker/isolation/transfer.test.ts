@@ -99,10 +99,16 @@ describe('a large error', () => {
     ['rows', () => Array.from({ length: 200_000 }, (_, id) => ({ id, name: 'x'.repeat(100) }))],
     ['linked nodes', () => linkedNodes(50_000)],
     ['many large parts', () => Array.from({ length: 50 }, () => Buffer.alloc(400_000))],
+    ['many strings', () => Array.from({ length: 300 }, () => 'x'.repeat(100_000))],
     ['a buffer that has gone to a thread', () => detached],
+    [
+      'a buffer of no known type',
+      () => Object.defineProperty(new Uint8Array(1), Symbol.toStringTag, { value: 'Own' }),
+    ],
   ])('with %s keeps its meaning', (_, make) => {
     const data = make();
-    const cause = Object.assign(new Error('Request failed'), {
+    const cause = Object.assign(new Error('Request failed', { cause: new RangeError('Too large') }), {
+      rows: make(),
       config: { data, method: 'put' },
       response: { status: 429, headers: { 'retry-after': '3' } },
       code: 'ERR_BAD_RESPONSE',
