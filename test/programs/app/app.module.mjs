@@ -1,10 +1,16 @@
 import 'reflect-metadata';
-import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
+import { JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs } from '@kinetis/nestjs-queue';
 import { openTelemetry } from '@kinetis/nestjs-queue/opentelemetry';
 import { redis } from '@kinetis/nestjs-queue/redis';
 import { sql } from '@kinetis/nestjs-queue/sql';
 import { Module } from '@nestjs/common';
 import * as jobs from './jobs.mjs';
+
+/** A child copies a result that cannot be stored only if a listener would get it. */
+class ResultListener {
+  onSuccess() {}
+}
+OnJobEvent(JobSucceeded)(ResultListener.prototype, 'onSuccess');
 
 export function createAppModule({ DB_URL, REDIS_URL, QUEUE_PREFIX }) {
   const connection = DB_URL
@@ -16,6 +22,8 @@ export function createAppModule({ DB_URL, REDIS_URL, QUEUE_PREFIX }) {
     telemetry: openTelemetry(),
   });
   class AppModule {}
-  Module({ imports: [queueModule], providers: provideJobs(...Object.values(jobs)) })(AppModule);
+  Module({ imports: [queueModule], providers: [ResultListener, ...provideJobs(...Object.values(jobs))] })(
+    AppModule,
+  );
   return AppModule;
 }

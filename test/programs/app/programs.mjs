@@ -26,8 +26,11 @@ async function browse(launcher, seconds) {
     ],
   });
   const page = await browser.newPage();
-  const working = page.evaluate((ms) => new Promise((resolve) => setTimeout(resolve, ms)), seconds * 1_000);
-  return { ended: working.finally(() => browser.close()) };
+  await page.setContent(
+    `<script>setTimeout(() => (document.body.innerHTML = '<p>Done</p>'), ${seconds * 1_000})</script>`,
+  );
+  const rendered = page.waitForSelector('p', { timeout: 0 });
+  return { ended: rendered.finally(() => browser.close()) };
 }
 
 export function ffmpeg(seconds) {
