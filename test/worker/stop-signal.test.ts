@@ -71,17 +71,22 @@ describe('an error', () => {
     expect(await isBlamed(error, -2_000)).toBe(false);
   });
 
+  test.each([failed, withFields({ exitCode: 1 }), new Error('ffmpeg exited with code 255')])(
+    'about a failed program is blamed only near the signal (%#)',
+    async (error) => {
+      expect(await isBlamed(error, -100)).toBe(true);
+      expect(await isBlamed(error, 1_900)).toBe(true);
+      expect(await isBlamed(error, 2_100)).toBe(false);
+    },
+  );
+
   test.each([
-    failed,
-    withFields({ exitCode: 1 }),
-    new Error('ffmpeg exited with code 255'),
     new Error('Protocol error (Page.printToPDF): Printing failed'),
     new Error('Waiting failed', { cause: new Error('waitForFunction failed: frame got detached.') }),
     new Error('page.title: Target page, context or browser has been closed'),
-  ])('about a failed program is blamed only near the signal (%#)', async (error) => {
+  ])('about a closed browser is blamed for the whole shutdown (%#)', async (error) => {
     expect(await isBlamed(error, -100)).toBe(true);
-    expect(await isBlamed(error, 1_900)).toBe(true);
-    expect(await isBlamed(error, 2_100)).toBe(false);
+    expect(await isBlamed(error, 5_000)).toBe(true);
   });
 
   test('about no program, or about one that the job has killed, causes no wait', () => {

@@ -4,26 +4,40 @@ import { setMaxListeners } from 'node:events';
 import { sleep } from '../../internal/time.js';
 import { summaryOf } from '../../queue/index.js';
 
-/** A program was ended by a stop signal, or has failed, perhaps because it handles that signal. */
-type ProgramEnd = 'signalled' | 'failed';
+/** What an error says about a program, and how far from the signal it is still blamed on that. */
+interface ProgramEnd {
+  /** Many libraries report the end of their program only in a message. */
+  readonly message: RegExp;
+  /** The program may get its signal first, so the error waits this long for the worker's. */
+  readonly beforeMs: number;
+  readonly afterMs: number;
+}
 
-/** The program may get its signal first, so its error waits this long for the worker's. Failures are common, and wait less. */
-const WAIT_MS = { signalled: 1_000, failed: 250 };
-/** How long after the signal a program's failure is blamed on it. */
-const BLAME_MS = 2_000;
+const SIGNALLED: ProgramEnd = {
+  message:
+    /(signal:?|killed with|killed by) SIG(TERM|INT)\b|received signal (15|2)\b|exit\w* (with )?code (143|130)\b/i,
+  beforeMs: 1_000,
+  afterMs: Infinity,
+};
+/** Puppeteer and Playwright report only what broke. Jobs that share a browser notice its end when they next use it. */
+const BROWSER_CLOSED: ProgramEnd = {
+  message:
+    /net::ERR_ABORTED|Protocol error \(|Target [\w ,]*closed|Connection closed\.|frame \w+ detached|detached frame|browser (has disconnected|process)/i,
+  beforeMs: 250,
+  afterMs: Infinity,
+};
+/** Some programs handle the signal, and choose their own exit code. */
+const FAILED: ProgramEnd = {
+  message: /exit\w* (with )?(code|status):? (?!0\b)\w/i,
+  beforeMs: 250,
+  afterMs: 2_000,
+};
+
 const MAX_CAUSES = 10;
 
 const SIGNALS: readonly unknown[] = ['SIGTERM', 'SIGINT'];
 /** A shell exits with 128 plus the number of the signal. */
 const SIGNAL_EXIT_CODES: readonly unknown[] = [143, 130];
-
-/** Many libraries report the end of their program only in a message. Puppeteer and Playwright report just what broke. */
-const MESSAGES: Readonly<Record<ProgramEnd, RegExp>> = {
-  signalled:
-    /(signal:?|killed with|killed by) SIG(TERM|INT)\b|received signal (15|2)\b|exit\w* (with )?code (143|130)\b/i,
-  failed:
-    /exit\w* (with )?(code|status):? (?!0\b)\w|net::ERR_ABORTED|Protocol error \(|Target [\w ,]*closed|Connection closed\.|frame \w+ detached|detached frame|browser (has disconnected|process)/i,
-};
 
 /** The stop signal of an application's workers. */
 export class StopSignal {
@@ -45,8 +59,8 @@ export class StopSignal {
     const end = programEndOf(error);
     if (end === null) return undefined;
     const thrownAt = performance.now();
-    return sleep(WAIT_MS[end], this.#received.signal).then(
-      () => this.#received.signal.aborted && (end === 'signalled' || thrownAt - this.#receivedAt <= BLAME_MS),
+    return sleep(end.beforeMs, this.#received.signal).then(
+      () => this.#received.signal.aborted && thrownAt - this.#receivedAt <= end.afterMs,
     );
   }
 }
@@ -64,7 +78,7 @@ function programEndOf(error: unknown): ProgramEnd | null {
       if (isOwnKill || (SIGNALS.includes(signal) && typeof code === 'string')) return null;
       const codes = [exitCode, code, status];
       if (SIGNALS.includes(signal) || codes.some((value) => SIGNAL_EXIT_CODES.includes(value)))
-        return 'signalled';
+        return SIGNALLED;
       // Other errors have a `code` or a `status` too.
       const exitCodes = signal === null || 'cmd' in fields ? codes : [exitCode];
       hasFailed ||= exitCodes.some((value) => typeof value === 'number' && value !== 0);
@@ -75,6 +89,6 @@ function programEndOf(error: unknown): ProgramEnd | null {
     return null;
   }
   const { message } = summaryOf(error);
-  if (MESSAGES.signalled.test(message)) return 'signalled';
-  return hasFailed || MESSAGES.failed.test(message) ? 'failed' : null;
+  const named = [SIGNALLED, BROWSER_CLOSED, FAILED].find((end) => end.message.test(message));
+  return named ?? (hasFailed ? FAILED : null);
 }

@@ -100,7 +100,8 @@ export class ChildRunner {
       outcome.type !== 'unhandled' &&
       !this.#memory.hasRoomFor(body.class, maxMemoryMb, after, stopTimeout)
     ) {
-      log.worker('log', 'worker.child-retired', { childPid: process.pid, job: body.class, maxMemoryMb });
+      const advice = 'If this follows every job, raise the limit, or load what the job keeps at boot.';
+      log.worker('log', 'worker.child-retired', { childPid: process.pid, job: body.class, advice });
       parent.notify('retire');
     }
     return outcome;

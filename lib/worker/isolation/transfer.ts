@@ -18,6 +18,8 @@ const FIELD_BYTES = 512 * 1_024;
 const ERROR_DEPTH = 8;
 /** These may be inherited or not enumerable. */
 const ERROR_FIELDS = ['name', 'message', 'stack', 'code', 'cause', 'errors'];
+/** The response of `fetch()` has only getters. */
+const RESPONSE_FIELDS = ['status', 'statusText', 'ok', 'url'];
 /** Listing the keys of a longer array would need much memory. */
 const LONG_ARRAY = 10_000;
 const EMPTY = { object: () => ({}), array: () => [], map: () => new Map(), set: () => new Set() };
@@ -169,9 +171,17 @@ function kindOf(value: object): Node['kind'] {
 function* entriesOf(source: object, kind: Node['kind']): Iterable<readonly [unknown, unknown]> {
   const isLong = Array.isArray(source) && source.length > LONG_ARRAY;
   if (isLong || kind === 'map' || kind === 'set') return yield* (source as unknown[]).entries();
-  const first = typeof kind === 'string' ? [] : ERROR_FIELDS.filter((key) => key in source);
-  for (const key of first.concat(Object.keys(source).filter((each) => !first.includes(each))))
+  for (const key of typeof kind === 'string' ? keysOf(source) : keysOfError(source))
     yield [key, orUndefined(() => Reflect.get(source, key) as unknown)];
+}
+
+function keysOf(source: object): readonly string[] {
+  return Reflect.get(source, Symbol.toStringTag) === 'Response' ? RESPONSE_FIELDS : Object.keys(source);
+}
+
+/** Some HTTP clients make the response of their error a field that is not enumerable. */
+function keysOfError(error: object): string[] {
+  return [...new Set([...ERROR_FIELDS.filter((key) => key in error), ...Object.getOwnPropertyNames(error)])];
 }
 
 function markOf(error: Error): ErrorMark {
@@ -179,7 +189,7 @@ function markOf(error: Error): ErrorMark {
   let nearest: ErrorConstructor = Error;
   for (const [name, each] of knownErrorClasses())
     if (error instanceof each && each.prototype instanceof nearest) [known, nearest] = [name, each];
-  const hidden = ERROR_FIELDS.filter((key) => key in error && !Object.keys(error).includes(key));
+  const hidden = keysOfError(error).filter((key) => !Object.prototype.propertyIsEnumerable.call(error, key));
   return { own: String(error.constructor?.name), known, hidden };
 }
 

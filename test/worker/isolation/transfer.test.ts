@@ -39,6 +39,14 @@ test('fields that cannot be copied cost no other field', () => {
   expect(copy.self).toBe(copy);
 });
 
+test("an error keeps the status of an HTTP client's response, also in a field that is not enumerable", () => {
+  const error = Object.defineProperty(new Error('a'), 'response', {
+    value: new Response('', { status: 503 }),
+  });
+  expect(sent(error).response).toMatchObject({ status: 503, ok: false });
+  expect(Object.keys(sent(error))).toEqual([]);
+});
+
 test('an error with endless causes is cut', () => {
   const endless = () => Object.defineProperty(new Error('a'), 'cause', { get: endless });
   expect(sent(endless()).cause.cause.message).toBe('a');
