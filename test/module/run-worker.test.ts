@@ -418,6 +418,18 @@ describe('a worker process', () => {
     expect(run.log.event('worker.observer-failed')).toHaveLength(1);
   });
 
+  test('waits for output that a slow reader has not taken yet', async () => {
+    let onWritten;
+    Object.defineProperty(process.stdout, 'writableLength', { value: 1, configurable: true });
+    onTestFinished(() => void Reflect.deleteProperty(process.stdout, 'writableLength'));
+    vi.spyOn(process.stdout, 'write').mockImplementation((_, callback) => ((onWritten = callback), true));
+    const run = start(application(), ['--once', '--poll-timeout=0.01']);
+    await waitFor('the last write', () => onWritten !== undefined);
+    expect(run.exits).toEqual([]);
+    onWritten();
+    expect(await run.ended).toBe(0);
+  });
+
   test('names the jobs that an exit during the shutdown interrupts', async () => {
     const others = process.listeners('exit');
     const run = start(application(), []);

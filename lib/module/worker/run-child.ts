@@ -10,6 +10,7 @@ import type { ApplicationModule } from './shutdown-order.js';
 import {
   countNestSchedules,
   createApplication,
+  flushOutput,
   flushTelemetry,
   queueApplicationOf,
   type RunWorkerOptions,
@@ -52,7 +53,7 @@ export async function runChild(
     .catch((error: unknown) =>
       log.worker('error', 'worker.close-failed', { error: errorText(error).message }),
     );
-  await flushing;
+  await flushing.then(flushOutput);
   return 0;
 }
 

@@ -51,6 +51,7 @@ import { untilEmpty } from './until-empty.js';
 import {
   countNestSchedules,
   createApplication,
+  flushOutput,
   flushTelemetry,
   queueApplicationOf,
   type RunWorkerOptions,
@@ -121,7 +122,7 @@ const LIVE_WITHIN_SECONDS = 90;
 const FORCED_END_MS = 3_500;
 /** How long providers may take to be destroyed after a forced stop. */
 const FORCED_CLOSE_MS = 1_000;
-/** How long the export of the last spans and metrics may take. */
+/** How long the last spans, metrics and lines of the log may take to leave the process. */
 const FLUSH_MS = 3_000;
 /** A forced stop and the close of the application follow the shutdown timeout. */
 const SHUTDOWN_MARGIN_SECONDS = 10;
@@ -185,7 +186,8 @@ class WorkerProcess {
       const exitCode = await this.#work(app, drain);
       const { settings } = queueApplicationOf(app);
       await this.#close(app);
-      if (!this.#forced) await endsWithin(FLUSH_MS, flushTelemetry(settings.telemetry, this.#log));
+      if (!this.#forced)
+        await endsWithin(FLUSH_MS, flushTelemetry(settings.telemetry, this.#log).then(flushOutput));
       // A second signal can arrive between the end of the worker and the start of the close.
       return this.#forced && exitCode === 0 ? 1 : exitCode;
     } catch (error) {

@@ -74,6 +74,12 @@ export async function flushTelemetry(
   }
 }
 
+/** `process.exit()` drops the output that still waits for a slow reader. */
+export async function flushOutput(): Promise<void> {
+  const waiting = [process.stdout, process.stderr].filter((stream) => stream.writableLength > 0);
+  await Promise.all(waiting.map((stream) => new Promise((resolve) => stream.write('', resolve))));
+}
+
 /** The part of `@nestjs/schedule`'s registry that is read here. The package itself is never imported. */
 interface SchedulerRegistry {
   getCronJobs(): ReadonlyMap<string, { readonly isActive?: boolean; readonly running?: boolean }>;

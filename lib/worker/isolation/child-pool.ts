@@ -114,7 +114,7 @@ export class ChildPool {
     const startedAt = performance.now();
     const boot = await child.booted;
     if ('error' in boot) {
-      if (!child.wasEndedByWorker) this.#bootFailed(boot.error);
+      if (!child.wasEndedByWorker) this.#bootFailed(boot.error, boot.isStopSignal ? 'log' : 'error');
       await child.kill();
       return false;
     }
@@ -168,7 +168,7 @@ export class ChildPool {
   }
 
   /** Children that fail together count once. */
-  #bootFailed(error: string): void {
+  #bootFailed(error: string, level: 'log' | 'error'): void {
     if (this.#retry !== null) return;
     const waitMs = backoffMs((this.#bootFailures += 1), BOOT_BACKOFF);
     const retry = (): void => {
@@ -176,7 +176,7 @@ export class ChildPool {
       this.#changed();
     };
     this.#retry = { at: performance.now() + waitMs, timer: setTimeout(retry, waitMs).unref() };
-    this.#log?.worker('error', 'worker.child-not-started', { error, retryInSeconds: waitMs / 1_000 });
+    this.#log?.worker(level, 'worker.child-not-started', { error, retryInSeconds: waitMs / 1_000 });
   }
 
   #warnOfSchedules(schedules: number): void {

@@ -50,7 +50,9 @@ export interface RunListener {
   };
 }
 
-export type Boot = { readonly schedules: number } | { readonly error: string };
+export type Boot =
+  | { readonly schedules: number }
+  | { readonly error: string; readonly isStopSignal?: boolean };
 
 export interface ChildOwner extends Pick<ParentMethods, 'backend' | 'retire'> {
   /** Returns the file that a child runs, or throws with advice. */
@@ -92,6 +94,7 @@ export class Child {
       const advice = this.#stderr.includes('EADDRINUSE') ? PORT_ADVICE : '';
       this.#onBoot({
         error: `The process ${exit.description} before runWorker() had started the application.${advice}`,
+        isStopSignal: this.#process?.signalCode === 'SIGTERM' || this.#process?.signalCode === 'SIGINT',
       });
       this.#current?.end(exit);
     });

@@ -18,11 +18,17 @@ const FIELD_BYTES = 512 * 1_024;
 const ERROR_DEPTH = 8;
 /** These may be inherited or not enumerable. */
 const ERROR_FIELDS = ['name', 'message', 'stack', 'code', 'cause', 'errors'];
-/** The response of `fetch()` has only getters. */
-const RESPONSE_FIELDS = ['status', 'statusText', 'ok', 'url'];
+/** The responses of HTTP clients inherit these as getters, and backoff functions read them. */
+const RESPONSE_FIELDS = ['status', 'statusText', 'ok', 'url', 'headers'];
 /** Listing the keys of a longer array would need much memory. */
 const LONG_ARRAY = 10_000;
-const EMPTY = { object: () => ({}), array: () => [], map: () => new Map(), set: () => new Set() };
+const EMPTY = {
+  object: () => ({}),
+  array: () => [],
+  map: () => new Map(),
+  set: () => new Set(),
+  headers: () => new Headers(),
+};
 
 /** An error's own class, the nearest class that both processes know, and its fields that are not enumerable. */
 type ErrorMark = { readonly own: string; readonly known: string; readonly hidden: readonly string[] };
@@ -140,6 +146,8 @@ export function unpack({ base64 }: Packed): unknown {
       const enumerable = typeof kind === 'string' || !kind.hidden.includes(key as string);
       if (copy instanceof Map) copy.set(resolve(key), value);
       else if (copy instanceof Set) copy.add(value);
+      else if (kind === 'headers')
+        orUndefined(() => (copy as Headers).append(key as string, value as string));
       // An assignment would run a setter, such as that of `__proto__`.
       else
         Object.defineProperty(copy, key as string, { value, enumerable, writable: true, configurable: true });
@@ -165,18 +173,22 @@ function kindOf(value: object): Node['kind'] {
   if (types.isNativeError(value) || value instanceof Error) return markOf(value);
   if (types.isMap(value)) return 'map';
   if (types.isSet(value)) return 'set';
+  if (Reflect.get(value, Symbol.toStringTag) === 'Headers') return 'headers';
   return Array.isArray(value) ? 'array' : 'object';
 }
 
 function* entriesOf(source: object, kind: Node['kind']): Iterable<readonly [unknown, unknown]> {
   const isLong = Array.isArray(source) && source.length > LONG_ARRAY;
-  if (isLong || kind === 'map' || kind === 'set') return yield* (source as unknown[]).entries();
+  if (isLong || kind === 'map' || kind === 'set' || kind === 'headers')
+    return yield* (source as unknown[]).entries();
   for (const key of typeof kind === 'string' ? keysOf(source) : keysOfError(source))
     yield [key, orUndefined(() => Reflect.get(source, key) as unknown)];
 }
 
-function keysOf(source: object): readonly string[] {
-  return Reflect.get(source, Symbol.toStringTag) === 'Response' ? RESPONSE_FIELDS : Object.keys(source);
+function keysOf(source: object): string[] {
+  return Object.keys(source).concat(
+    RESPONSE_FIELDS.filter((key) => key in source && !Object.hasOwn(source, key)),
+  );
 }
 
 /** Some HTTP clients make the response of their error a field that is not enumerable. */

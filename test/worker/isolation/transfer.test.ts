@@ -1,3 +1,5 @@
+import { IncomingMessage } from 'node:http';
+import { Socket } from 'node:net';
 import { BadRequestException } from '@nestjs/common';
 import { describe, expect, test } from 'vitest';
 import { DeferJobException } from '../../../lib/index.js';
@@ -39,12 +41,13 @@ test('fields that cannot be copied cost no other field', () => {
   expect(copy.self).toBe(copy);
 });
 
-test("an error keeps the status of an HTTP client's response, also in a field that is not enumerable", () => {
-  const error = Object.defineProperty(new Error('a'), 'response', {
-    value: new Response('', { status: 503 }),
-  });
-  expect(sent(error).response).toMatchObject({ status: 503, ok: false });
-  expect(Object.keys(sent(error))).toEqual([]);
+test("an error keeps an HTTP client's response, also in a field that is not enumerable", () => {
+  const headers = { 'retry-after': '120' };
+  const sentResponse = (value) => sent(Object.defineProperty(new Error('a'), 'response', { value })).response;
+  const fetched = sentResponse(new Response('', { status: 429, headers }));
+  expect([fetched.status, fetched.headers.get('Retry-After')]).toEqual([429, '120']);
+  const requested = Object.assign(new IncomingMessage(new Socket()), { statusCode: 429, headers });
+  expect(sentResponse(requested)).toMatchObject({ statusCode: 429, headers });
 });
 
 test('an error with endless causes is cut', () => {
