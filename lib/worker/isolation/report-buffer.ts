@@ -11,6 +11,7 @@ export class ReportBuffer {
   readonly #run: number;
   #report: Report | null = null;
   #sending: Promise<void> | undefined;
+  #waitedAt = -Infinity;
   #nextAt = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
@@ -19,13 +20,14 @@ export class ReportBuffer {
     this.#run = run;
   }
 
-  /** Returns a promise if a report was sent since the last call. A loop that awaits it lets its abort signal arrive. */
+  /** Once in each interval, it returns a promise for the worker's response. A loop that awaits that gets its abort signal. */
   progress(value: WireValue): Promise<void> | undefined {
     (this.#report ??= { lines: [], dropped: 0 }).progress = value;
-    this.#sendIfDue();
-    const sending = this.#sending;
-    this.#sending = undefined;
-    return sending;
+    const now = performance.now();
+    this.#sendIfDue(now);
+    if (now - this.#waitedAt < RATE.intervalMs) return undefined;
+    this.#waitedAt = now;
+    return this.#sending;
   }
 
   log(line: string): void {
@@ -48,8 +50,8 @@ export class ReportBuffer {
   }
 
   /** A handler may never yield to the timer, so each call checks the clock. */
-  #sendIfDue(): void {
-    if (performance.now() >= this.#nextAt && !this.#parent.isFull) return this.flush();
+  #sendIfDue(now = performance.now()): void {
+    if (now >= this.#nextAt && !this.#parent.isFull) return this.flush();
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
       this.#sendIfDue();
