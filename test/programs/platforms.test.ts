@@ -1,4 +1,5 @@
 import { expect } from 'vitest';
+import documented from '../../docs/deploying/ecosystem.config.cjs';
 import { waitFor } from '../support/eventually.js';
 import { Isolated, Plain } from './app/jobs.mjs';
 import { type App, pathOf, test, WORKER } from './support/app.js';
@@ -20,11 +21,11 @@ async function pm2(app: App, ...args: string[]) {
 
 function startUnderPm2(app: App, mode: string) {
   const worker = {
-    name: 'worker',
+    ...documented.apps[0],
+    instances: 1,
     script: WORKER,
     args: ['--concurrency=2'],
     exec_mode: mode,
-    kill_timeout: 35_000,
     out_file: 'out.log',
     error_file: 'error.log',
     merge_logs: true,
