@@ -1,6 +1,7 @@
 // PM2 and Heroku send their stop signal to every process, and so also to the programs that jobs have started. A job then
 // throws an error that says nothing about the job.
 import { setMaxListeners } from 'node:events';
+import { isStopSignal } from '../../internal/signals.js';
 import { sleep } from '../../internal/time.js';
 import { summaryOf } from '../../queue/index.js';
 
@@ -35,7 +36,6 @@ const FAILED: ProgramEnd = {
 
 const MAX_CAUSES = 10;
 
-const SIGNALS: readonly unknown[] = ['SIGTERM', 'SIGINT'];
 /** A shell exits with 128 plus the number of the signal. */
 const SIGNAL_EXIT_CODES: readonly unknown[] = [143, 130];
 
@@ -75,10 +75,9 @@ function programEndOf(error: unknown): ProgramEnd | null {
       const { signal, exitCode, code, status, cause } = fields;
       // The job has ended the program itself. The synchronous functions say that with a code such as ETIMEDOUT.
       const isOwnKill = ['killed', 'timedOut', 'isCanceled'].some((key) => fields[key] === true);
-      if (isOwnKill || (SIGNALS.includes(signal) && typeof code === 'string')) return null;
+      if (isOwnKill || (isStopSignal(signal) && typeof code === 'string')) return null;
       const codes = [exitCode, code, status];
-      if (SIGNALS.includes(signal) || codes.some((value) => SIGNAL_EXIT_CODES.includes(value)))
-        return SIGNALLED;
+      if (isStopSignal(signal) || codes.some((value) => SIGNAL_EXIT_CODES.includes(value))) return SIGNALLED;
       // Other errors have a `code` or a `status` too.
       const exitCodes = signal === null || 'cmd' in fields ? codes : [exitCode];
       hasFailed ||= exitCodes.some((value) => typeof value === 'number' && value !== 0);

@@ -5,6 +5,7 @@ import { InvalidQueueArgumentException, type JobCrashReason } from '../../contra
 import { endsWithin, setDeadline } from '../../internal/deadline.js';
 import { killProcessTrees } from '../../internal/process-tree.js';
 import { relayLines } from '../../internal/relay-lines.js';
+import { isStopSignal } from '../../internal/signals.js';
 import { errorText } from '../../queue/index.js';
 import {
   Channel,
@@ -94,7 +95,7 @@ export class Child {
       const advice = this.#stderr.includes('EADDRINUSE') ? PORT_ADVICE : '';
       this.#onBoot({
         error: `The process ${exit.description} before runWorker() had started the application.${advice}`,
-        isStopSignal: this.#process?.signalCode === 'SIGTERM' || this.#process?.signalCode === 'SIGINT',
+        isStopSignal: isStopSignal(this.#process?.signalCode),
       });
       this.#current?.end(exit);
     });

@@ -11,6 +11,7 @@ export type Packed = { readonly base64: string };
 
 /** The largest copy of a result or an error. Each property counts `ENTRY_BYTES`, and strings and buffers add their length. */
 export const MAX_COPY_MB = 5;
+const MAX_COPY_BYTES = MAX_COPY_MB * 2 ** 20;
 const ENTRY_BYTES = 50;
 /** The room of each field of an error. A string or a list in it may use half of what is left, so that its neighbours fit too. */
 const FIELD_BYTES = 512 * 1_024;
@@ -72,12 +73,12 @@ export function pack(value: unknown): Packed {
 
 /** Like `pack()`, but returns null for a value that is too large. A part of it would mislead. */
 export function packResult(value: unknown): Packed | null {
-  return flatten(value, MAX_COPY_MB * 2 ** 20);
+  return flatten(value, MAX_COPY_BYTES);
 }
 
 /** Like `pack()`, but large strings and collections are shortened, and large buffers are left out. */
 export function packError(error: unknown, redact: Redact = (text) => text): Packed {
-  return flatten(error, MAX_COPY_MB * 2 ** 20, (text, length) => cleanText(text, length, redact)) as Packed;
+  return flatten(error, MAX_COPY_BYTES, (text, length) => cleanText(text, length, redact)) as Packed;
 }
 
 /** Goes level by level, so the parts near the root get the room. Without `shorten`, it returns null if anything does not fit. */
@@ -115,6 +116,7 @@ function flatten(
   };
   const top = orUndefined(() => refer(root, { field: { bytes }, depth: Infinity }));
   for (const [source, { kind, entries, index, depth, field }] of nodes) {
+    if (!isWhole && !shorten) break;
     const hasFields = shorten !== undefined && (index === 0 || typeof kind !== 'string');
     const maxEntries = (hasFields ? bytes / 2 : roomIn(field)) / ENTRY_BYTES;
     orUndefined(() => {
