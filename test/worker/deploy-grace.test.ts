@@ -16,6 +16,7 @@ import { Job, jobDefinition } from '../../lib/jobs/index.js';
 import { PostponementPace } from '../../lib/worker/delivery/postponement-pace.js';
 import type { QueueWorker } from '../../lib/worker/index.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { Random } from '../support/random.js';
 import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
@@ -24,6 +25,13 @@ const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, J
 beforeEach(() => {
   const spacing = vi.spyOn(PostponementPace.prototype, 'spacingMs', 'get').mockReturnValue(0);
   return () => spacing.mockRestore();
+});
+
+// One delay in 2,000 gets the largest jitter and also skips a turn, which makes it a millisecond longer than a second.
+beforeEach(() => {
+  const seeded = new Random(1);
+  const random = vi.spyOn(Math, 'random').mockImplementation(() => seeded.next());
+  return () => random.mockRestore();
 });
 
 /** A memory backend whose time is moved by hand. */
