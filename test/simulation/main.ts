@@ -5,7 +5,6 @@ import { parseArgs } from 'node:util';
 import { show } from './actions.js';
 import { GUARANTEES } from './checks/index.js';
 import { replaceTimeAndRandomness } from './clock.js';
-import { KNOWN_FAULTS } from './known-faults.js';
 import type { Ledger } from './ledger.js';
 import { type Plan, SCENE_VOCABULARY, VOCABULARY } from './plan.js';
 import { planOf } from './seeds.js';
@@ -28,7 +27,6 @@ const USAGE = `Usage: npm run test:simulation -- [options]
   --runs=M      Defaults to 1,000.
   --seconds=S   Starts no run after this time.
   --only=NAME   Skips the seeds without such a job, action or scene, as in --only=steps.
-  --strict      Also fails for the known faults of test/simulation/known-faults.ts.
   --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
   --calls       Adds each request and its reply to the stories.`;
@@ -37,7 +35,7 @@ function readOptions() {
   const typed = (type: string, names: string[]) => names.map((name) => [name, { type }]);
   const options = Object.fromEntries([
     ...typed('string', ['seed', 'runs', 'seconds', 'rule', 'only']),
-    ...typed('boolean', ['strict', 'story', 'calls', 'help']),
+    ...typed('boolean', ['story', 'calls', 'help']),
   ]);
   try {
     const { values } = parseArgs({ options });
@@ -70,7 +68,7 @@ const guaranteeOf = (rule: string) =>
   Object.keys(GUARANTEES).find((name) => GUARANTEES[name].split(' ').includes(rule));
 
 const violationIn = ({ violations }: Ledger, rule = options.rule) =>
-  violations.find((each) => each.rule === (rule ?? each.rule) && (options.strict || !each.knownFault));
+  violations.find((each) => each.rule === (rule ?? each.rule));
 
 function printStory({ settings, events }: Plan, ledger: Ledger) {
   const jobs = events
@@ -86,9 +84,8 @@ async function printShrunk(plan: Plan, rule: string) {
     async (smaller) => violationIn(await simulate(smaller), rule) !== undefined,
   );
   const ledger = await simulate(smallest, options.calls);
-  const { text, tags } = violationIn(ledger, rule);
   printStory(smallest, ledger);
-  console.log(`  ${text} It involves: ${[...tags].join(' ')}\n`);
+  console.log(`  ${violationIn(ledger, rule).text}\n`);
 }
 
 const options = readOptions();
@@ -111,16 +108,13 @@ for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
     continue;
   const ledger = await simulate(plan, options.story && options.calls);
   const violation = violationIn(ledger);
-  for (const name of new Set([...ledger.occurred, ...ledger.violations.map(({ knownFault }) => knownFault)]))
-    counts.set(name, (counts.get(name) ?? 0) + 1);
+  for (const name of ledger.occurred) counts.set(name, (counts.get(name) ?? 0) + 1);
   total[violation ? 'failed' : 'passed'] += 1;
   if (options.story) printStory(plan, ledger);
   if (!violation) continue;
   const { rule, text } = violation;
   console.log(`Seed ${seed} breaks "${guaranteeOf(rule)}" (${rule}): ${text}`);
-  console.log(
-    `  npm run test:simulation -- --seed=${seed} --runs=1 --rule=${rule}${options.strict ? ' --strict' : ''}`,
-  );
+  console.log(`  npm run test:simulation -- --seed=${seed} --runs=1 --rule=${rule}`);
   if (options.story || shownRules.has(rule) || shownRules.size >= MAX_STORIES) continue;
   shownRules.add(rule);
   await printShrunk(plan, rule);
@@ -129,9 +123,6 @@ for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
 console.log(`Seeds ${options.seed} to ${seed - 1}, and in how many of their runs each of these occurred:`);
 for (const [group, names] of Object.entries(COUNTED))
   console.log(`  ${group}: ${names.map((name) => `${name} ${counts.get(name) ?? 0}`).join(', ')}`);
-for (const fault of Object.keys(KNOWN_FAULTS))
-  if (counts.has(fault) || seed - options.seed >= RUNS_FOR_COVERAGE)
-    console.log(`  known fault: ${fault}: ${counts.get(fault) ?? 0}`);
 const missing = Object.values(COUNTED)
   .flat()
   .filter((name) => !counts.has(name));

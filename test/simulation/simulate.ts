@@ -8,7 +8,6 @@ import { namesOf, unreadSignals } from './checks/signals.js';
 import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
 import { HANG_MS } from './handlers.js';
-import { markKnownFaults } from './known-faults.js';
 import { broken, type Job, Ledger, SHUTDOWN_MS } from './ledger.js';
 import { Observer } from './observer.js';
 import type { Plan, PlannedEvent } from './plan.js';
@@ -35,7 +34,6 @@ export async function simulate(plan: Plan, showsCalls = false) {
   } finally {
     process.off('unhandledRejection', onError).off('uncaughtException', onError);
   }
-  markKnownFaults(ledger);
   return ledger;
 }
 
