@@ -6,14 +6,7 @@ import type { RedisOptions } from '../../../lib/redis.js';
 import { blockEventLoop } from '../../support/time.js';
 import { DEADLINE_MS, waitFor } from '../../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../../support/manual-timeouts.js';
-import {
-  clientOf,
-  newJob,
-  newPrefix,
-  openRedis,
-  privateRedis,
-  privateCluster,
-} from '../../support/redis/queue.js';
+import { clientOf, newJob, openRedis, privateRedis, privateCluster } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 
@@ -44,33 +37,53 @@ async function silentServer(reply = '') {
   return { port: (server.address() as AddressInfo).port, requests };
 }
 
-/** Lets a minute pass in an instant, and runs the timers that are then late, as after a blocked event loop. */
+/**
+ * Lets a minute pass in an instant, and runs each timer that is then late, as after a blocked event loop. Fake timers would
+ * also run the timers that those set, as if they were on time, and would stand still between two blocks.
+ */
 function fakeBlocks(): () => void {
-  const now = performance.now.bind(performance);
+  const real = { now: performance.now.bind(performance), setTimeout, clearTimeout };
+  const pending = new Map<unknown, () => void>();
   let blockedMs = 0;
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'], shouldClearNativeTimers: true });
-  const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() + blockedMs);
-  onTestFinished(() => {
-    spy.mockRestore();
-    vi.useRealTimers();
-  });
+  const clear = (timer) => {
+    pending.delete(timer);
+    real.clearTimeout(timer);
+  };
+  const set = (callback, ms) => {
+    const fire = () => {
+      clear(timer);
+      callback();
+    };
+    const timer = real.setTimeout(fire, ms);
+    pending.set(timer, fire);
+    return timer;
+  };
+  const spies = [
+    vi.spyOn(performance, 'now').mockImplementation(() => real.now() + blockedMs),
+    vi.spyOn(globalThis, 'setTimeout').mockImplementation(set),
+    vi.spyOn(globalThis, 'clearTimeout').mockImplementation(clear),
+  ];
+  onTestFinished(() => spies.forEach((spy) => spy.mockRestore()));
   return () => {
     blockedMs += 60_000;
-    vi.runOnlyPendingTimers();
+    for (const timer of Array.from(pending.keys())) pending.get(timer)?.();
   };
 }
 
 describe.runIf(isTested('redis'))('a blocked event loop', () => {
   it('fails no command, whether it blocks the login or the wait for a reply', async () => {
-    const { prefix } = newPrefix();
-    const backend = await openRedis({ prefix, commandTimeoutMs: 5_000 });
+    const proxy = await TcpProxy.open({ host, port: (await privateRedis()).port });
+    onTestFinished(() => proxy.close());
+    const backend = await openRedis({ url: `redis://${host}:${proxy.port}`, commandTimeoutMs: 20_000 });
     const block = fakeBlocks();
     for (let round = 0; round < 2; round += 1) {
+      proxy.stall();
       const storing = backend.store([newJob()]);
-      for (let turn = 0; turn < 10; turn += 1) {
+      for (let turn = 0; turn < 20; turn += 1) {
         await new Promise(setImmediate);
         block();
       }
+      proxy.resume();
       expect(await storing).toEqual([{ status: 'applied' }]);
     }
   });
