@@ -318,7 +318,7 @@ async function confirm(binding: QueueBinding, unknown: readonly Adding[]): Promi
 
 function ruleOf(binding: QueueBinding, part: readonly Adding[]): KeyRule {
   return {
-    isKept: async (id) => (await findNative(binding, id)) !== null,
+    isKept: async (id, transaction) => (await findNative(binding, id, transaction)) !== null,
     holds: part.map(({ form }) => holdsOf(binding, form)),
     take: part.map(
       (each) =>

@@ -9,7 +9,7 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../contract/index.js';
-import { Keys } from '../features/keys/index.js';
+import { Keys, type Reader } from '../features/keys/index.js';
 import { isSameEnd, stateIn, type StatusView, timeOf } from '../features/tracking/index.js';
 import { jobIn } from '../queue/index.js';
 import { KEEP_ALL } from './connection.js';
@@ -140,11 +140,15 @@ async function findByOwnId(binding: QueueBinding, id: string): Promise<JobEntry 
   }
 }
 
-export async function findNative(binding: QueueBinding, id: string): Promise<JobEntry | null> {
+export async function findNative(
+  binding: QueueBinding,
+  id: string,
+  transaction?: Reader,
+): Promise<JobEntry | null> {
   const { queue, browser, failedJobs, connection } = binding;
   const held = await findHeld(binding, id);
   if (held !== null) return entryOfBody(held, 'waiting-children');
-  const { status, stored } = await locate(connection, { id, queue, isRoutine: true });
+  const { status, stored } = await locate(connection, { id, queue, isRoutine: true, transaction });
   if ((stored ?? status?.value)?.queue !== queue) return null;
   if (stored !== null) return entryOfStored(stored);
   const entry = status && entryOfStatus(id, status);

@@ -1,5 +1,5 @@
 import { QueueException } from './exceptions.js';
-import { canBrowse } from './optional-methods.js';
+import { type BrowsingBackend, canBrowse, type FailedJobsBackend } from './optional-methods.js';
 import type { QueueBackend } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
 import type { StateRecord, StateStore } from './state-store.js';
@@ -49,9 +49,15 @@ export interface JoiningStateStore extends StateStore {
 export interface JoiningBackend extends QueueBackend {
   /** Deletes a job with a unique key that this transaction has stored. */
   removeUncommitted?(transaction: unknown, job: NewJob): Promise<void>;
+  /** Returns the lookups for one call that waits in a transaction. See `FindOptions`. */
+  lookupsDuring?(transaction: unknown): JobLookups;
+  /** Starts the check of the database that the first push in a transaction would need a second connection for. */
+  prepareToJoin?(): void;
 }
 
-/** With `during`, `findByKey()` stays outside that transaction, unless it holds the only connection. */
+export type JobLookups = Pick<BrowsingBackend, 'findJob'> & Pick<FailedJobsBackend, 'findFailed'>;
+
+/** With `during`, `findByKey()` returns the latest holder. It uses that transaction's connection only if that can see it. */
 export interface FindOptions {
   readonly transaction?: unknown;
   readonly during?: unknown;

@@ -115,6 +115,7 @@ export class QueueApplication
   }
 
   async onModuleInit(): Promise<void> {
+    this.prepareForTransactions();
     await checkNest(this.#modules, this.#moduleRef);
     this.jobs.scopes.plainProviders = await checkPlainProviders(this.#modules, this.#moduleRef, this.logger);
     for (const definition of this.jobs.registry.definitions()) this.assertStateStore(definition);

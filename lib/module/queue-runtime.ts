@@ -2,6 +2,7 @@ import type { Logger } from '@nestjs/common';
 import {
   type BackendContext,
   JobDeclarationException,
+  type JoiningBackend,
   type NewJob,
   type QueueBackend,
   type QueueTelemetry,
@@ -69,6 +70,12 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
     // An isolated child does no work in the background.
     if (!isIsolatedProcess()) for (const each of all) each.feature(StoredNames).startRecording(all);
     return this.connections;
+  }
+
+  /** Call when the backends can connect. Behind a pooler, a transaction may later hold the connection that this needs. */
+  prepareForTransactions(): void {
+    if (isIsolatedProcess()) return;
+    for (const { backend } of this.connections.all()) (backend as JoiningBackend).prepareToJoin?.();
   }
 
   addConnection(connection: QueueConnection): void {

@@ -8,6 +8,7 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
+import type { Reader } from '../../features/keys/index.js';
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { isSameEnd, type StatusView, Tracker } from '../../features/tracking/index.js';
@@ -37,6 +38,8 @@ interface Wanted {
   readonly scanAll?: boolean | undefined;
   /** A program asks, and not an operator. The search never gives up, but leaves outboxes and dead letters to the status. */
   readonly isRoutine?: boolean;
+  /** Set if the program waits in its transaction. */
+  readonly transaction?: Reader | undefined;
 }
 
 /**
@@ -48,10 +51,11 @@ export async function locate(
   wanted: Wanted,
   known?: StatusView,
 ): Promise<Located> {
-  const { id, isRoutine } = wanted;
+  const { id, isRoutine, transaction } = wanted;
   const { browse, failedJobs } = connection.backend.capabilities;
+  const { records } = connection.feature(Tracker);
   const readStatus = async () =>
-    connection.hasStateStore ? connection.feature(Tracker).records.find(id) : null;
+    connection.hasStateStore ? (transaction?.read(records, id) ?? records.find(id)) : null;
   const status = known ?? (await readStatus());
   const { state, queue = wanted.queue } = status?.value ?? {};
   const notes: string[] = [];
@@ -96,12 +100,13 @@ export function stagedJobOf(row: StoredJob): StoredJob | null {
 
 async function findInBackend(
   connection: QueueConnection,
-  { id, queue, scanAll, isRoutine }: Wanted,
+  { id, queue, scanAll, isRoutine, transaction }: Wanted,
   status: StatusView | null,
   notes: string[],
   isRepeat: boolean,
 ): Promise<Located['stored']> {
-  const { backend, driver } = connection;
+  const { backend } = transaction ?? connection;
+  const { driver } = connection;
   const unlisted = (error: unknown): string[] => {
     if (!(error instanceof QueueNotAdministrableException)) throw error;
     notes.push(error.message);

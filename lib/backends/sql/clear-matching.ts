@@ -7,6 +7,9 @@ import { decodeGroup, encodeGroup } from './groups/group-row.js';
 import { decodeStoredBody, JOB_STATES, seqsOf, standingOf } from './job-row.js';
 import type { SqlClient } from './sql-client.js';
 
+/** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
+export const CLEAR_BATCH_SIZE = 1_000;
+
 /** The most rows that one batch reads, and the most bodies that it has in memory. */
 const BATCH_SIZE = 1_000;
 const MAX_BODIES = 100;

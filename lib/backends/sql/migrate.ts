@@ -19,7 +19,7 @@ import {
 import { databaseSource, type SourceContext } from './open-database.js';
 import { tryPermission } from './permissions.js';
 import { failedAs, translateError } from './server-errors.js';
-import { SqlClient, type Work } from './sql-client.js';
+import { SqlClient } from './sql-client.js';
 import {
   type SqlConnectionOptions,
   type SqlOptions,
@@ -197,13 +197,11 @@ export async function schemaState(
   }
 }
 
-/** Returns the version of the tables, or 0 without them, and leaves no socket open. */
-export async function peekAtVersion(client: SqlClient, { source }: SqlSettings): Promise<number> {
-  // The catalog is not asked, because it hides the tables from a user who may only push.
-  const read: Work<number> = (session, dialect) => dialect.schemaVersion(session);
+/** Returns the version of the tables, or 0 without them. */
+export async function peekAtVersion(client: SqlClient): Promise<number> {
   try {
-    // Closing a SQLite file would release the locks that another SQLite library of this process holds on it.
-    return await (source.kind === 'file' ? client.session(read) : client.temporarySession(read));
+    // The catalog is not asked, because it hides the tables from a user who may only push.
+    return await client.backgroundSession((session, dialect) => dialect.schemaVersion(session));
   } catch (error) {
     if (failedAs(error, 'schema')) return 0;
     throw error;

@@ -13,7 +13,8 @@ import { longestWaitMs } from './sql.options.js';
 import { eventLoopTurn, retryWhileLocked } from './waits.js';
 
 export const LONGEST_LOCK_WAIT_MS = 5_000;
-const TEMPORARY_CLOSE_MS = 200;
+/** How long `close()` waits for a database that only work in the background has used. */
+const UNUSED_CLOSE_MS = 200;
 
 export type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
 
@@ -42,7 +43,8 @@ export class SqlClient {
   /** The database from the moment when it must be closed, which is before its preparation has ended. */
   #toClose: Promise<SqlDatabase> | undefined;
   #opened: SqlDatabase | null = null;
-  #temporary: SqlClient | undefined;
+  /** Set once anything but work in the background has asked for the database. */
+  #isUsed = false;
   #isClosed = false;
 
   constructor(source: DatabaseSource, timeouts: Timeouts) {
@@ -88,20 +90,41 @@ export class SqlClient {
     return result;
   }
 
-  /** Like `session()`, on a connection that is closed afterwards. An idle one would keep the process from exiting. */
-  async temporarySession<T>(work: Work<T>): Promise<T> {
-    if (this.#isClosed || this.#opening !== undefined) return this.session(work);
-    const client = new SqlClient(this.#source, {
-      leaseSeconds: Infinity,
-      acquireTimeoutMs: this.#acquireTimeoutMs,
-    });
-    this.#temporary = client;
-    return client.session(work).finally(() => client.close());
+  /** Like `session()`. If nothing else uses the database, it leaves no idle socket, which would keep the process from exiting. */
+  async backgroundSession<T>(work: Work<T>): Promise<T> {
+    try {
+      return await this.#runOn(await this.#openOnce(), work);
+    } finally {
+      this.#closeIfUnused();
+    }
+  }
+
+  /** Opens a server's database like `backgroundSession()`. Other calls wait for the work, and any error is left to them. */
+  async openInBackground(work: Work<unknown>): Promise<void> {
+    const opening = this.#opening === undefined ? this.#openOnce(work) : this.backgroundSession(work);
+    await opening.catch(() => undefined);
+    this.#closeIfUnused();
   }
 
   database(): Promise<SqlDatabase> {
+    this.#isUsed = true;
+    return this.#openOnce();
+  }
+
+  /** Closes the connections that the queue opened. Work in flight gets a short time to end first. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    // A URL with a schema is probed while it opens, which cannot be aborted.
+    await (this.#isUsed ? this.#release() : endsWithin(UNUSED_CLOSE_MS, this.#release()));
+  }
+
+  #closeIfUnused(): void {
+    if (!this.#isUsed) this.#opened?.executor.closeIdle?.();
+  }
+
+  #openOnce(firstWork?: Work<unknown>): Promise<SqlDatabase> {
     if (this.#isClosed) return Promise.reject(new AcquireFailed('lost', 'This queue connection was closed.'));
-    this.#opening ??= this.#open().then(
+    this.#opening ??= this.#open(firstWork).then(
       (database) => (this.#opened = database),
       (error: unknown) => {
         this.#opening = undefined;
@@ -111,14 +134,6 @@ export class SqlClient {
     return this.#opening;
   }
 
-  /** Closes the connections that the queue opened. Work in flight gets a short time to end first. */
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    // A URL with a schema is probed while it opens, which cannot be aborted.
-    const temporary = this.#temporary && endsWithin(TEMPORARY_CLOSE_MS, this.#temporary.close());
-    await Promise.all([this.#release(), temporary]);
-  }
-
   async #release(): Promise<void> {
     const opening = this.#toClose;
     this.#toClose = undefined;
@@ -126,7 +141,7 @@ export class SqlClient {
     await database?.executor.close();
   }
 
-  async #open(): Promise<SqlDatabase> {
+  async #open(firstWork?: Work<unknown>): Promise<SqlDatabase> {
     let database: SqlDatabase;
     try {
       database = await (this.#toClose = this.#source());
@@ -137,6 +152,9 @@ export class SqlClient {
     const prepare = database.dialect.preparation?.(database.executor.ormConnection === undefined) ?? null;
     try {
       if (prepare !== null) await this.#runOn(database, prepare);
+      // On SQLite, the application may hold the only connection while it waits for a push.
+      if (firstWork !== undefined && database.dialect.name !== 'sqlite')
+        await this.#runOn(database, firstWork).catch(() => undefined);
       return database;
     } catch (error) {
       await this.#release();

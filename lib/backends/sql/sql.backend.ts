@@ -21,6 +21,7 @@ import {
   type FindOptions,
   type GroupingBackend,
   type JobList,
+  type JobLookups,
   type JobReschedule,
   type LimitControls,
   type LimitStatus,
@@ -48,7 +49,7 @@ import {
   type WatchingWorker,
 } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
-import { clearMatching, clearUngrouped } from './clear-matching.js';
+import { CLEAR_BATCH_SIZE, clearMatching, clearUngrouped } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
 import type { CommonName, ReserveRequest } from './dialects/sql-dialect.js';
@@ -82,15 +83,11 @@ import type { SqlSettings } from './sql.options.js';
 import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
 import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
-import { findInTransaction } from './transactions/find-in-transaction.js';
-import { storeInTransaction } from './transactions/join-transaction.js';
-import { readsInside } from './transactions/own-transaction.js';
+import { lookupsById, lookupsByKey } from './transactions/find-in-transaction.js';
+import { findLocation, storeInTransaction } from './transactions/join-transaction.js';
 import { removeInTransaction } from './transactions/remove-in-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transactionalPush: true };
-
-/** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
-const CLEAR_BATCH_SIZE = 1_000;
 
 /** Stores jobs as rows of a table. The dialects contain the SQL. */
 export class SqlBackend
@@ -178,12 +175,10 @@ export class SqlBackend
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
     for (const { header } of jobs) this.#client.noteLease(header.leaseSeconds);
-    if (this.#groups.mustCheckTables(jobs)) await this.#groups.checkTables();
-    if (options.transaction !== undefined) {
-      return storeInTransaction(this.#client, this.#settings, jobs, options.transaction, () =>
-        this.#wake(jobs),
-      );
-    }
+    const { transaction } = options;
+    if (this.#groups.mustCheckTables(jobs)) await this.#groups.checkTables(transaction);
+    if (transaction !== undefined)
+      return storeInTransaction(this.#client, this.#settings, jobs, transaction, () => this.#wake(jobs));
     const outcomes = await this.#storeBatches.store(jobs);
     this.#wake(jobs);
     return outcomes;
@@ -381,11 +376,17 @@ export class SqlBackend
   }
 
   async findByKey(queue: string, uniqueKey: string, options: FindOptions = {}): Promise<StoredJob | null> {
-    const { transaction = readsInside(this.#client, options.during) ? options.during : undefined } = options;
-    const row = await (transaction === undefined
-      ? this.#jobs.byKey.of(queue).add(uniqueKey)
-      : findInTransaction(this.#client, this.#settings, { queue, uniqueKey }, transaction, options));
+    const byKey = lookupsByKey(this.#client, this.#settings, options) ?? this.#jobs.byKey;
+    const row = await byKey.of(queue).add(uniqueKey);
     return row && foundJobOf(row);
+  }
+
+  lookupsDuring(transaction: unknown): JobLookups {
+    return lookupsById(this.#client, this.#settings, transaction);
+  }
+
+  prepareToJoin(): void {
+    if (this.#settings.source.kind !== 'file') void this.#client.openInBackground(findLocation);
   }
 
   removeUncommitted(transaction: unknown, job: NewJob): Promise<void> {
@@ -416,8 +417,7 @@ export class SqlBackend
   }
 
   async checkTables(): Promise<void> {
-    const version = await peekAtVersion(this.#client, this.#settings);
-    assertSchema(version, this.#neededVersion, this.#context.connection);
+    assertSchema(await peekAtVersion(this.#client), this.#neededVersion, this.#context.connection);
   }
 
   schemaState(): Promise<SchemaState> {

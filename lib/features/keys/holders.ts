@@ -13,7 +13,7 @@ import {
   QueueNotAdministrableException,
 } from '../../contract/index.js';
 import { jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
-import { newView, type Records, type RecordView } from '../../state/index.js';
+import { newView } from '../../state/index.js';
 import { expiryOf } from '../../worker/index.js';
 import { Batches } from '../batches/index.js';
 import {
@@ -46,11 +46,9 @@ import {
   isRunning,
   ownerOf,
   pushTimeOf,
+  type Read,
   standingOf,
 } from './ownership.js';
-
-/** Reads a record, perhaps during a transaction or from a cache. */
-export type Read = <Value>(records: Records<Value>, id: string) => Promise<RecordView<Value>>;
 
 const READ: Read = (records, id) => records.read(id);
 

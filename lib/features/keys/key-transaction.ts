@@ -5,16 +5,17 @@ import {
   type JobBody,
   type JoiningBackend,
   type JoiningStateStore,
+  type QueueBackend,
 } from '../../contract/index.js';
 import { Batcher, Batchers } from '../../internal/batcher.js';
 import { ignoreOutage } from '../../queue/index.js';
 import { assertWritten, type RecordView, type StateView } from '../../state/index.js';
-import { holderOf, type Read } from './holders.js';
+import { holderOf } from './holders.js';
 import { type Intent, intentNameOf, newIntent, type PendingPush, pendingPushesOf } from './intent-record.js';
 import { hasSteps, type KeyedEntry, type KeyParts, offerOf, statusCreationOf } from './key-entries.js';
 import { type KeyView, overtakerOf, UNUSED_KEY } from './key-record.js';
 import { type KeyOutcome, producerMs } from './next-jobs.js';
-import { type Contenders, type Holder, isContested, ownerOf } from './ownership.js';
+import { type Contenders, type Holder, isContested, ownerOf, type Read, type Reader } from './ownership.js';
 
 /** This many keys fit into the smallest packet of MySQL. */
 const IN_ONE_STATEMENT = { overlap: 'never', maxCount: 100 } as const;
@@ -33,7 +34,8 @@ export type KeyWithIntents = KeyView & { readonly pending?: readonly PendingPush
  * The keys, as one push in the application's transaction sees them. It can neither apply intents nor make its commit depend on a
  * record. So it reads in the order in which a job moves: from an intent to `next`, to the backend, and to `sent`.
  */
-export class KeyTransaction {
+export class KeyTransaction implements Reader {
+  readonly backend: QueueBackend;
   readonly #parts: KeyParts;
   readonly #transaction: unknown;
   readonly #during: FindOptions;
@@ -73,6 +75,9 @@ export class KeyTransaction {
     this.#parts = parts;
     this.#transaction = transaction;
     this.#during = { during: transaction };
+    const backend: JoiningBackend = parts.connection.backend;
+    const lookups = backend.lookupsDuring?.(transaction);
+    this.backend = lookups ? Object.assign(Object.create(backend) as QueueBackend, lookups) : backend;
   }
 
   get #store(): JoiningStateStore {

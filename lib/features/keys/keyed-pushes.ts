@@ -12,7 +12,6 @@ import {
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } from '../../queue/index.js';
 import { ABSENT, type Awaitable } from '../../state/index.js';
-import type { Read } from './holders.js';
 import {
   decideRepeats,
   entriesOf,
@@ -51,6 +50,7 @@ import {
   type KeyRule,
   needsStateStore,
   ownerOf,
+  type Read,
   standingOf,
 } from './ownership.js';
 import { canPlaceBehind, conditionsOfPlace, contendersOfOrdered } from './placing-behind.js';
@@ -208,7 +208,8 @@ export class KeyedPush {
     const wasPlaced = entry.isOrdered && found.sent?.some(({ id }) => id === entry.job.id);
     if (wasPlaced || hasNext(state, entry.job.id)) entry.outcome = APPLIED;
     else if (isContested(found)) await this.#contend(entry, found, view);
-    else if (state.last && (await this.#rule?.isKept(state.last.id))) entry.outcome = DUPLICATE;
+    else if (state.last && (await this.#rule?.isKept(state.last.id, this.#transaction ?? undefined)))
+      entry.outcome = DUPLICATE;
     else if (!this.#isInTransaction) this.#dependOnRecord(entry, view);
   }
 

@@ -21,7 +21,7 @@ import {
   removeCancelled,
   type Tracker,
 } from '../tracking/index.js';
-import { holderOf, type Holders, type Read } from './holders.js';
+import { holderOf, type Holders } from './holders.js';
 import {
   advanced,
   blocked,
@@ -54,6 +54,7 @@ import {
   type Holder,
   ownerOf,
   pushTimeOf,
+  type Read,
   runOf,
   standingOf,
   type KeyRule,

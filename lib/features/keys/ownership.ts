@@ -1,7 +1,7 @@
 // Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
 import { jobIn, type OnDuplicate } from '../../queue/index.js';
-import type { JobBody, QueuedJob, StoredJob } from '../../contract/index.js';
-import type { Hold } from '../../state/index.js';
+import type { JobBody, QueueBackend, QueuedJob, StoredJob } from '../../contract/index.js';
+import type { Hold, Records, RecordView } from '../../state/index.js';
 import {
   claimLeftMs,
   hasBegunSteps,
@@ -154,10 +154,19 @@ export function isRetryOf(run: RunOfJob | undefined, { id, body, header }: Queue
   return header.serial <= run.serial + 3 && header.attempts + header.deferrals > 0;
 }
 
+/** Reads a record, perhaps during a transaction or from a cache. */
+export type Read = <Value>(records: Records<Value>, id: string) => Promise<RecordView<Value>>;
+
+/** Reads records and jobs for a caller that waits in its transaction. */
+export interface Reader {
+  readonly read: Read;
+  readonly backend: QueueBackend;
+}
+
 /** Makes a push a duplicate for longer than its key has an owner. BullMQ's ids and deduplication are such rules. */
 export interface KeyRule {
   /** Whether the last tracked job of a key is still kept, and so still has the key. */
-  readonly isKept: (id: string) => Promise<boolean>;
+  readonly isKept: (id: string, transaction?: Reader) => Promise<boolean>;
   /**
    * Takes a further key for a job of the call, or returns null if another job has that. The first try may save its reads by
    * guessing that the key is new.

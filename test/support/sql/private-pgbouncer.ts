@@ -14,6 +14,7 @@ export interface PrivatePgbouncer {
 /** Starts a PgBouncer in front of the tests' PostgreSQL. It reaches every database there, and asks for no password. */
 export async function startPgbouncer(
   mode: 'transaction' | 'session' = 'transaction',
+  { poolSize = 20 } = {},
 ): Promise<PrivatePgbouncer> {
   const { host, port: serverPort, user, password } = driverNamed('postgresql').address;
   const folder = temporaryFolder();
@@ -30,6 +31,7 @@ export async function startPgbouncer(
     'unix_socket_dir =',
     'auth_type = any',
     `pool_mode = ${mode}`,
+    `default_pool_size = ${poolSize}`,
     // Consecutive transactions of a client get different server connections.
     'server_round_robin = 1',
   ];

@@ -87,6 +87,13 @@ export interface CallersTransaction {
   /** Only known on PostgreSQL. */
   readonly isSerializable: boolean;
   /**
+   * Set if a read sees every commit, takes no row lock, and can fail without ending the transaction. MySQL and MariaDB do not
+   * report the isolation level of an open transaction, only the default of its session.
+   */
+  readonly readsLatest: boolean;
+  /** Set if the transaction is known to have the permissions of the queue's own connections. */
+  readonly hasQueuesRole: boolean;
+  /**
    * Runs work that writes with this many statements, and keeps all of its rows or none. `undo` deletes those rows. Only
    * MySQL and MariaDB need it, because they limit the size of a statement.
    */

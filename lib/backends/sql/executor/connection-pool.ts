@@ -84,6 +84,10 @@ export class ConnectionPool {
     this.#afterUse(connection);
   }
 
+  closeIdle(): void {
+    this.#endIdle(0);
+  }
+
   /** Closes every connection. Those in use get `graceMs` to be released. */
   async close(graceMs: number): Promise<void> {
     this.#isClosed = true;

@@ -95,6 +95,7 @@ export function serverExecutor(
         }
       }
     },
+    closeIdle: () => pool.closeIdle(),
     close: () => pool.close(Math.min(commandTimeoutMs, CLOSE_GRACE_MS)),
   };
 }

@@ -35,6 +35,8 @@ export interface SqlExecutor {
    * rejects with `AcquireFailed` and the work never runs.
    */
   session<T>(options: SessionOptions, work: (session: SqlSession) => Promise<T>): Promise<T>;
+  /** Closes the sockets that no work is using. Later work opens new ones. */
+  closeIdle?(): void;
   /** Closes the connections that this executor opened. */
   close(): Promise<void>;
 }

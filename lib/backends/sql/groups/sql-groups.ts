@@ -21,8 +21,9 @@ import { queuesOf, type SqlReceipt } from '../job-row.js';
 import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
 import type { Notifications } from '../notifications.js';
 import { Blocked, failedAs, translateError } from '../server-errors.js';
-import type { SqlClient } from '../sql-client.js';
+import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
+import { readDuring } from '../transactions/read-in-transaction.js';
 import { encodeGroup, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
@@ -54,7 +55,7 @@ export class SqlGroups {
   isFetching: boolean;
   readonly #client: SqlClient;
   readonly #notifications: Notifications;
-  readonly #limits: SqlSettings['limits'];
+  readonly #settings: SqlSettings;
   readonly #idleMs: number;
   readonly #connection: string;
   readonly #watched = new Map<string, WatchedQueue>();
@@ -65,7 +66,7 @@ export class SqlGroups {
   constructor(client: SqlClient, notifications: Notifications, settings: SqlSettings, connection: string) {
     this.#client = client;
     this.#notifications = notifications;
-    this.#limits = settings.limits;
+    this.#settings = settings;
     this.#idleMs = Math.min(settings.commandTimeoutMs, LONGEST_IDLE_MS);
     this.#connection = connection;
     for (const queue of Object.keys(settings.limits)) this.#watch(queue);
@@ -80,7 +81,7 @@ export class SqlGroups {
   /** Whether a job may be waiting for one of this queue's reservations to end. */
   readonly limitsConcurrency = (queue: string): boolean => {
     if (this.lastOverride(queue)) return true;
-    const limits = limitsOf(this.#limits, queue);
+    const limits = limitsOf(this.#settings.limits, queue);
     return (limits?.concurrency ?? limits?.perGroup?.concurrency) !== undefined;
   };
 
@@ -108,8 +109,8 @@ export class SqlGroups {
   }
 
   /** Throws if the tables are too old. A producer need not be able to read their version, so any other error is ignored. */
-  async checkTables(): Promise<void> {
-    await this.#assertTables().catch((error: unknown) => {
+  async checkTables(transaction?: unknown): Promise<void> {
+    await this.#assertTables(transaction).catch((error: unknown) => {
       if (error instanceof SchemaOutdatedException) throw error;
     });
   }
@@ -196,7 +197,8 @@ export class SqlGroups {
 
   /** Returns false if the queue has no limits. */
   refundStart({ queue, start }: SqlReceipt): boolean {
-    if (start === undefined || !(limitsOf(this.#limits, queue) || this.lastOverride(queue))) return false;
+    if (start === undefined || !(limitsOf(this.#settings.limits, queue) || this.lastOverride(queue)))
+      return false;
     const watched = this.#watch(queue);
     for (const name of new Set([WHOLE_QUEUE, start.group]))
       watched.refunds.set(name, addRefund(watched.refunds.get(name), start.at));
@@ -219,7 +221,7 @@ export class SqlGroups {
   async groupStatus(queue: string, group: string): Promise<GroupStatus> {
     await this.#assertTables();
     return this.#client.session((session, dialect) =>
-      readGroupStatus(new GroupTable(session, dialect, queue), limitsOf(this.#limits, queue), group),
+      readGroupStatus(new GroupTable(session, dialect, queue), limitsOf(this.#settings.limits, queue), group),
     );
   }
 
@@ -266,7 +268,7 @@ export class SqlGroups {
     queue: string,
     read: (table: GroupTable, listed: LimitSettings | undefined) => Promise<T>,
   ): Promise<T | null> {
-    const configured = limitsOf(this.#limits, queue);
+    const configured = limitsOf(this.#settings.limits, queue);
     if (configured !== undefined) await this.#assertTables();
     else if ((await this.#version()) < GROUPS_SCHEMA_VERSION) return null;
     try {
@@ -330,7 +332,7 @@ export class SqlGroups {
     return watched.inLine(async () => {
       await settled();
       // The lock's holder takes what a limit allows. Only a surplus is worth a wait, and must go before later queues.
-      const hasLimits = limitsOf(this.#limits, queue) !== undefined || watched.override !== null;
+      const hasLimits = limitsOf(this.#settings.limits, queue) !== undefined || watched.override !== null;
       const waits = !request.isRepeated || watched.hasSurplus || !hasLimits;
       const readsFirst = !watched.expectsGroupedJobs;
       watched.beginReserve();
@@ -352,7 +354,7 @@ export class SqlGroups {
     watched: WatchedQueue,
     { readsFirst, waits, isLate = false }: Approach,
   ): Promise<RoundResult> {
-    const limits = limitsOf(this.#limits, queue);
+    const limits = limitsOf(this.#settings.limits, queue);
     const proposal: Proposal = {
       limits: limits === undefined ? null : JSON.stringify(limits),
       isFirst: !this.#proposed.has(queue),
@@ -390,13 +392,16 @@ export class SqlGroups {
     );
   }
 
-  async #assertTables(): Promise<void> {
-    assertSchema(await this.#version(), GROUPS_SCHEMA_VERSION, this.#connection);
+  async #assertTables(transaction?: unknown): Promise<void> {
+    assertSchema(await this.#version(transaction), GROUPS_SCHEMA_VERSION, this.#connection);
   }
 
-  async #version(): Promise<number> {
+  async #version(transaction?: unknown): Promise<number> {
     if (this.#hasTables) return GROUPS_SCHEMA_VERSION;
-    const version = await this.#client.session((session, dialect) => dialect.schemaVersion(session));
+    const read: Work<number> = (session, dialect) => dialect.schemaVersion(session);
+    const version = await (transaction === undefined
+      ? this.#client.session(read)
+      : readDuring(this.#client, this.#settings, transaction, read));
     this.#hasTables = version >= GROUPS_SCHEMA_VERSION;
     return version;
   }

@@ -32,7 +32,7 @@ import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { adaptTransaction } from '../transactions/orm-adapters.js';
-import { isOwnTransaction, readsInside } from '../transactions/own-transaction.js';
+import { readDuring, readInside } from '../transactions/read-in-transaction.js';
 import { asConflict, inTransactionOfPush, joinTransaction } from '../transactions/join-transaction.js';
 import { eventLoopTurn } from '../waits.js';
 import { MysqlState } from './mysql-state.js';
@@ -126,7 +126,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
 
   async findUncommitted(given: unknown, kind: string, names: readonly string[]): Promise<string[]> {
     const { sql, queue } = await this.#open();
-    if (readsInside(this.#client, given)) return [];
+    if (await readInside(this.#client, this.settings, given, async () => undefined)) return [];
     const find = async (session: SqlSession, wanted: readonly string[]) =>
       (await all(session, sql.findNames, { kind, ...textList(wanted) })).map((row) => String(row['name']));
     const { records } = await this.read(kind, names);
@@ -143,17 +143,11 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
   }
 
   async #runDuring<T>(given: unknown, read: StateWork<T>): Promise<T> {
-    const dialect = await this.#open();
-    if (!readsInside(this.#client, given)) return this.#run(read);
-    const transaction = await adaptTransaction(given);
     try {
-      return await joinTransaction(this.#client, this.settings, transaction, (session) =>
-        read(session, dialect),
-      );
+      const dialect = await this.#open();
+      return await readDuring(this.#client, this.settings, given, (session) => read(session, dialect));
     } catch (error) {
-      if (isOwnTransaction(this.#client, given)) throw await this.translate(error);
-      // The transaction may be on another database.
-      return this.#run(read);
+      throw await this.translate(error);
     }
   }
 

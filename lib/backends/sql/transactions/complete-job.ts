@@ -37,8 +37,8 @@ export async function completeInTransaction(
     // After a read, SQLite would fail the write instead of waiting for its lock.
     if (isSqlite && !(await mark(session, dialect, own, stored))) return false;
     const read = (through: SqlSession): Promise<Copy[]> => copiesOf(through, dialect, job.id, own.seq);
-    // The caller's snapshot may be old, and under serializable its read would conflict with unrelated jobs.
-    const copies = await (isSqlite || !caller
+    // Otherwise the caller's snapshot may be old, and under serializable its read would conflict with unrelated jobs.
+    const copies = await (!caller || caller.readsLatest
       ? read(session)
       : caller.outside(read).catch(() => read(session)));
     if (copies.some((copy) => hasCompletionMark(copy.body))) return 'contested';

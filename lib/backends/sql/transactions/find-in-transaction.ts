@@ -1,32 +1,67 @@
-import type { FindOptions } from '../../../contract/index.js';
-import { Batchers } from '../../../internal/batcher.js';
+import type { FindOptions, JobLookups } from '../../../contract/index.js';
+import { Batcher, Batchers } from '../../../internal/batcher.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
-import type { CallersTransaction } from '../dialects/sql-dialect.js';
-import { all, textList } from '../dialects/statement.js';
+import type { CallersTransaction, CommonName } from '../dialects/sql-dialect.js';
+import { all, textList, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { foundJobOf, storedFailedJobOf } from '../job-row.js';
 import { lookupsBy } from '../row-lookups.js';
+import { translated } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inTransactionOfPush } from './join-transaction.js';
-
-type Key = { readonly queue: string; readonly uniqueKey: string };
+import { readDuring } from './read-in-transaction.js';
 
 /** The object that an application passes may stand for another transaction in each call, so only one call's lookups are combined. */
 const lookupsOfCall = new WeakMap<FindOptions, Batchers<string, SqlRow | null>>();
 
-/** Returns the row of the job that holds a key, which may be an uncommitted job of this transaction. */
-export function findInTransaction(
+/** Finds the holders of each queue's keys, which may be uncommitted jobs. Returns null for a call without a transaction. */
+export function lookupsByKey(
   client: SqlClient,
   settings: SqlSettings,
-  key: Key,
-  given: unknown,
   call: FindOptions,
-): Promise<SqlRow | null> {
+): Batchers<string, SqlRow | null> | null {
+  const { transaction, during } = call;
+  if (transaction === undefined && during === undefined) return null;
+  const find = (queue: string, keys: readonly string[]) =>
+    transaction === undefined
+      ? readRows(client, settings, during, 'findByKeys', { queue, ...textList(keys) })
+      : findAll(client, settings, queue, keys, transaction);
   const lookups =
-    lookupsOfCall.get(call) ??
-    new Batchers((queue) => lookupsBy('unique_key', (keys) => findAll(client, settings, queue, keys, given)));
+    lookupsOfCall.get(call) ?? new Batchers((queue) => lookupsBy('unique_key', (keys) => find(queue, keys)));
   lookupsOfCall.set(call, lookups);
-  return lookups.of(key.queue).add(key.uniqueKey);
+  return lookups;
+}
+
+/** See `JoiningBackend.lookupsDuring()`. */
+export function lookupsById(client: SqlClient, settings: SqlSettings, during: unknown): JobLookups {
+  const byId = (statement: CommonName, values?: Values) =>
+    lookupsBy('id', (ids) => readRows(client, settings, during, statement, { ...values, ...textList(ids) }));
+  const queued = new Batchers((queue) => byId('findJobs', { queue }));
+  const failed = new Batcher(byId('findFailed'));
+  return {
+    async findJob(queue, id) {
+      const row = await queued.of(queue).add(id);
+      return row && foundJobOf(row);
+    },
+    async findFailed(id) {
+      const row = await failed.add(id);
+      return row && storedFailedJobOf(row);
+    },
+  };
+}
+
+function readRows(
+  client: SqlClient,
+  settings: SqlSettings,
+  during: unknown,
+  statement: CommonName,
+  values: Values,
+): Promise<readonly SqlRow[]> {
+  const reading = readDuring(client, settings, during, (session, { sql }) =>
+    all(session, sql[statement], values),
+  );
+  return translated('push()', reading);
 }
 
 function findAll(

@@ -42,6 +42,7 @@ const UNKNOWN_SYNTAX = /^(42|1064|1146|ER_PARSE_ERROR|ER_NO_SUCH_TABLE|(ERR_)?SQ
 /** Where the queue's own connections find the tables. */
 interface Location {
   readonly id: unknown;
+  readonly role: unknown;
   readonly schema: string | null;
 }
 
@@ -143,13 +144,16 @@ async function runJoined<T>(
     if (isOwnTransaction(client, transaction)) return await work(transaction.statements, dialect);
     const checked = await check(transaction, dialect);
     if (!isOwnOrm) await checked.assertOpen?.();
-    const schema = isOwnOrm ? null : (await locate(client, dialect, checked.id)).schema;
+    const location = isOwnOrm ? locations.get(dialect) : await locate(client, dialect, checked.id);
+    const schema = isOwnOrm ? null : (location?.schema ?? null);
     const result = await work(sessionOf(checked.statements, tables.prefix, schema), dialect, {
       id: transaction.id ?? {},
       outside: (read) =>
         client.session(read, { acquireTimeoutMs: Math.min(acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
       asciiOnly: dialect.asciiOnly || checked.asciiOnly === true,
       isSerializable: checked.isSerializable === true,
+      readsLatest: checked.readsLatest === true,
+      hasQueuesRole: checked.role !== undefined && checked.role === location?.role,
       allOrNothing: checked.allOrNothing ?? ((write) => write()),
     });
     // A transaction that has ended meanwhile may not contain the work.
@@ -192,15 +196,20 @@ function meansNoTransaction(error: unknown): boolean {
 /** Returns the location of the queue's tables, or throws if they are not in the database with this identity. */
 async function locate(client: SqlClient, dialect: SqlDialect, id: unknown): Promise<Location> {
   const known = locations.get(dialect);
-  if (known !== undefined && known.id === id) return known;
+  if (known !== undefined && known.id === id && id !== '') return known;
   // A mismatch is checked again, because a restart or a failover changes the identity.
-  const own = await client.session(async (session) => ({
-    id: (await session.all(KINDS[dialect.name].facts))[0]?.['id'],
-    schema: (await dialect.schemaOfTables?.(session)) ?? null,
-  }));
+  const own = await client.session(findLocation);
   // An in-memory SQLite database has no file name, and is private to its connection.
   if (own.id !== id || id === '') throw otherDatabase();
-  // The schema is unknown until the tables exist.
-  if (own.schema !== null || dialect.schemaOfTables === undefined) locations.set(dialect, own);
   return own;
+}
+
+/** Reads where a connection of the queue finds the tables, and remembers that for the pushes in transactions. */
+export async function findLocation(session: SqlSession, dialect: SqlDialect): Promise<Location> {
+  const [facts] = await session.all(KINDS[dialect.name].facts);
+  const schema = (await dialect.schemaOfTables?.(session)) ?? null;
+  const location = { id: facts?.['id'], role: facts?.['role'], schema };
+  // The schema is unknown until the tables exist.
+  if (schema !== null || dialect.schemaOfTables === undefined) locations.set(dialect, location);
+  return location;
 }

@@ -81,8 +81,3 @@ export class OwnTransaction implements AdaptedTransaction {
 export function isOwnTransaction(client: SqlClient, transaction: unknown): transaction is OwnTransaction {
   return transaction instanceof OwnTransaction && transaction.client === client;
 }
-
-/** Whether a push reads inside its transaction. These see the latest rows, and may hold the queue's only connection. */
-export function readsInside(client: SqlClient, transaction: unknown): boolean {
-  return client.opened?.dialect.name === 'sqlite' || isOwnTransaction(client, transaction);
-}

@@ -10,6 +10,7 @@ export const POSTGRESQL_FACTS = `select 1 as one,
     encode(convert_to(current_database(), current_setting('server_encoding')), 'hex'),
     extract(epoch from pg_postmaster_start_time())::numeric, current_setting('port')
   ) as id,
+  encode(convert_to(current_user, current_setting('server_encoding')), 'hex') as role,
   current_setting('transaction_isolation') as isolation, current_setting('client_encoding') as encoding,
   current_setting('array_nulls') as nulls,
   case when to_regproc('plpgsql_call_handler') is not null then has_language_privilege('plpgsql', 'usage')::text end
@@ -82,8 +83,14 @@ export async function checkPostgresql(
   { keepsOrder = false }: AdaptedTransaction,
 ): Promise<CheckedSession> {
   const statements = wrapped(given, (send) => send().catch(noteAbort));
-  const { id, isolation, encoding, nulls, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
-  const facts = { id, isSerializable: isolation === 'serializable' };
+  const { id, role, isolation, encoding, nulls, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
+  const survivesErrors = plpgsql === 'true' || keepsOrder;
+  const facts = {
+    id,
+    role,
+    isSerializable: isolation === 'serializable',
+    readsLatest: survivesErrors && (isolation === 'read committed' || isolation === 'read uncommitted'),
+  };
   if (plpgsql === 'true') {
     const corrected =
       (body: Body): Body =>

@@ -23,6 +23,7 @@ where version is distinct from known;
 
 -- name: listGroups
 -- Returns the records of several groups, those of each group in order. As in `read`, each group is one index lookup.
+-- The casts are for the application's transaction, which gets each value as a string.
 select records.*, kinetis_now() as now
 from unnest((select :texts::text[])) as given (list_group)
 cross join lateral (
@@ -32,9 +33,9 @@ cross join lateral (
     and list_group between given.list_group and given.list_group
     and (expires_at is null or expires_at > kinetis_now())
   order by list_position, name
-  limit :limit
+  limit :limit::bigint
 ) as records
-limit :limit;
+limit :limit::bigint;
 
 -- name: insert
 -- Creates records, and fails if a row exists. It reads nothing and locks only the new rows, so it is safe in the
