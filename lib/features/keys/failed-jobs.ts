@@ -6,30 +6,35 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { inParts, jobIn } from '../../queue/index.js';
-import { type FailedJobChanges, findOnceSettled } from '../tracking/index.js';
+import { type FailedJobChanges, findOnceSettled, isActive } from '../tracking/index.js';
 import { keyRecordIdOf, retried, retryWithdrawn } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { type Contenders, ownerOf } from './ownership.js';
 
 const RETRIES_AT_ONCE = 100;
 
+/** Gives up the key of a job that was not retried after all. Its pushes would wait for `RESERVED_MS`. It never rejects. */
+type Release = () => Promise<void>;
+
+const NOTHING_TO_RELEASE: Release = async () => undefined;
+
 /**
- * Lets a failed job have its key again, and returns false if another job has it. `taken` has the keys of the
+ * Lets a failed job have its key again, and returns null if another job has it. `taken` has the keys of the
  * jobs that are retried with this one.
  */
 export async function takeKey(
   parts: KeyParts,
   stored: NewJob | StoredFailedJob,
   taken = new Set<string>(),
-): Promise<boolean> {
+): Promise<Release | null> {
   const job = jobIn(stored);
   const key = job && keyRecordIdOf(job);
-  if (job === null || key === null) return true;
-  if (taken.has(key)) return false;
+  if (job === null || key === null) return NOTHING_TO_RELEASE;
+  if (taken.has(key)) return null;
   taken.add(key);
   // If the store cannot tell, the backend decides about its own keys, and a worker asks again.
-  return takeIfFree(parts, key, job).catch(
-    (error: unknown) => job.body.key === undefined || Promise.reject(error),
+  return takeIfFree(parts, key, job).catch((error: unknown) =>
+    job.body.key === undefined ? NOTHING_TO_RELEASE : Promise.reject(error),
   );
 }
 
@@ -37,20 +42,26 @@ async function takeIfFree(
   { nextJobs, holders, intents }: KeyParts,
   key: string,
   { id, body }: QueuedJob,
-): Promise<boolean> {
+): Promise<Release | null> {
   const needsRecord = body.key !== undefined;
-  const { facts } = await nextJobs.records.decide(
+  const { facts, view } = await nextJobs.records.decide(
     key,
-    async (before) => ({ before, isFree: isFreeFor(id, await holders.contenders(key, before.value)) }),
-    ({ isFree, before }, { value }) => (isFree && needsRecord ? retried(value, body, before.now) : undefined),
+    async ({ value }) => ({ before: value, isFree: isFreeFor(id, await holders.contenders(key, value)) }),
+    ({ isFree }, { value, now }) => (isFree && needsRecord ? retried(value, body, now) : undefined),
     await intents.readKey(key),
   );
-  if (!facts.isFree || !needsRecord) return facts.isFree;
+  if (!facts.isFree) return null;
+  if (!needsRecord) return NOTHING_TO_RELEASE;
+  const change = { before: facts.before, after: view.value };
+  const withdraw = () => nextJobs.records.update(key, (state) => retryWithdrawn(state, id, change));
+  const release = async (): Promise<void> => {
+    if (!isActive(await holders.readStatus(id))) await nextJobs.advance(key, await withdraw());
+  };
   // A push without steps checks the record but does not write it. So it can have taken the key in the backend between the
   // lookup and the write above, without a conflict. Any later push sees that write.
-  if (isFreeFor(id, { queued: await holders.inBackend(key) })) return true;
-  await nextJobs.records.update(key, (state) => retryWithdrawn(state, id, facts.before));
-  return false;
+  if (isFreeFor(id, { queued: await holders.inBackend(key) })) return () => release().catch(() => undefined);
+  await withdraw();
+  return null;
 }
 
 function isFreeFor(id: string, found: Contenders): boolean {
@@ -69,7 +80,11 @@ export function retriesWithKeys(
     // If the job had failed by the next request, it would be retried without its key.
     if (stored === null) return 'missing';
     if (serial !== undefined && stored.header?.serial !== serial) return 'missing';
-    return (await takeKey(parts, stored)) ? changes.retryFailed(id, queue, serial, stored) : 'duplicate';
+    const release = await takeKey(parts, stored);
+    if (release === null) return 'duplicate';
+    const outcome = await changes.retryFailed(id, queue, serial, stored);
+    if (outcome !== 'retried') await release();
+    return outcome;
   };
   return {
     ...changes,
@@ -77,25 +92,33 @@ export function retriesWithKeys(
     async retryAllFailed(queue) {
       const query = { limit: MAX_FAILED_SCAN, ...(queue !== undefined && { queue }) };
       const taken = new Set<string>();
-      const free: (readonly [id: string, queue: string])[] = [];
+      const free: { id: string; queue: string; release: Release }[] = [];
       const counts = { retried: 0, duplicates: 0 };
       for (let cursor: string | null | undefined; cursor !== null;) {
         const page = await backend.listFailed(cursor === undefined ? query : { ...query, cursor });
-        const areFree = await Promise.all(page.jobs.map((job) => takeKey(parts, job, taken)));
+        const releases = await Promise.all(page.jobs.map((job) => takeKey(parts, job, taken)));
         for (const [index, job] of page.jobs.entries()) {
-          if (areFree[index]) free.push([job.id, job.queue]);
+          const release = releases[index];
+          if (release) free.push({ id: job.id, queue: job.queue, release });
           else counts.duplicates += 1;
         }
         cursor = page.cursor;
       }
-      if (counts.duplicates === 0) return changes.retryAllFailed(queue);
+      if (counts.duplicates === 0) {
+        const result = await changes.retryAllFailed(queue);
+        if (result.retried < free.length)
+          for (const part of inParts(free, { maxCount: RETRIES_AT_ONCE }))
+            await Promise.all(part.map(({ release }) => release()));
+        return result;
+      }
       // The oldest jobs go first. Two scans of a broker's queue would hide jobs from each other.
       const scans = backend.capabilities.failedJobs === 'scan';
       for (const part of inParts(scans ? free : free.toReversed(), {
         maxCount: scans ? 1 : RETRIES_AT_ONCE,
       })) {
         // Each job takes its key again, because the earlier parts may have outlasted the time limit of a retry.
-        const outcomes = await Promise.all(part.map((job) => retryFailed(...job)));
+        const outcomes = await Promise.all(part.map((job) => retryFailed(job.id, job.queue)));
+        await Promise.all(part.map(({ release }, index) => outcomes[index] === 'retried' || release()));
         counts.retried += outcomes.filter((outcome) => outcome === 'retried').length;
         counts.duplicates += outcomes.filter((outcome) => outcome === 'duplicate').length;
       }

@@ -105,7 +105,7 @@ export interface KeyRecord {
   readonly checkAt: number;
   /** The jobs that may not have ended. There are several only after the key has expired, or around a replacement. */
   readonly sent: readonly SentJob[];
-  /** A push with a rule is storing its job. */
+  /** A push is taking the key. Until this time, pushes with a rule wait. From then on, a push that takes the key removes it. */
   readonly reservedUntil?: number | undefined;
   /** The latest replacement. `late` is an earlier push that runs after it, because its transaction committed too late. */
   readonly replacement?: (Replacement & { readonly late?: Replacement }) | undefined;
@@ -199,6 +199,24 @@ export function reserved(state: KeyRecord, now: number): KeyRecord {
   return { ...state, reservedUntil: now + RESERVED_MS };
 }
 
+/**
+ * A push is about to wait for a holder that has ended. That holder can leave its queue without a write of the record, and a
+ * second push can then take the key in the backend. Both would be accepted. This reservation is over at once, so nobody waits for
+ * it. But the second push must remove it, and the write of the first then conflicts.
+ */
+export function contended(state: KeyRecord, now: number): KeyRecord {
+  return { ...state, reservedUntil: state.reservedUntil ?? now };
+}
+
+export function isContended({ reservedUntil }: KeyRecord): boolean {
+  return reservedUntil !== undefined;
+}
+
+/** Returns the same record unless it has a reservation that is over. */
+export function uncontended(state: KeyRecord, now: number): KeyRecord {
+  return isContended(state) && !isReserved(state, now) ? { ...state, reservedUntil: undefined } : state;
+}
+
 export function withLast(state: KeyRecord, { id, track, pushedAt }: JobBody): KeyRecord {
   return isTrackedByUser(track)
     ? { ...state, last: { id, pushedAt: Date.parse(pushedAt) }, reservedUntil: undefined }
@@ -231,9 +249,10 @@ export function holderEnded(
   return withEnd(becomesLast ? withLast(state, body) : state, body.id, end);
 }
 
+/** A placed job that is cancelled stays the next one, because the jobs that it replaces must still be removed. */
 export function withEnd(state: KeyRecord, id: string, end: LastEnd): KeyRecord {
   const sent = state.sent.filter((each) => each.id !== id);
-  const next = isPlacedNext(state, id) ? null : state.next;
+  const next = isPlacedNext(state, id) && end.state !== 'cancelled' ? null : state.next;
   return { ...state, next, sent, last: state.last?.id === id ? { ...state.last, end } : state.last };
 }
 
@@ -478,16 +497,29 @@ function arrivesAsLast({ next, sent, last }: KeyRecord, body: JobBody): boolean 
   return !isLastAlready && !mayHaveLaterJob;
 }
 
+/** The time tells the entries of two retries apart, so it never stays the same. */
 export function retried(stored: KeyRecord | null, body: JobBody, now: number): KeyRecord {
   const state = withLast(stored ?? UNUSED_KEY, body);
-  return { ...state, sent: [...state.sent.filter(({ id }) => id !== body.id), { id: body.id, dueAt: now }] };
+  const dueAt = sentJobOf(state, body.id)?.dueAt === now ? now + 1 : now;
+  return { ...state, sent: [...state.sent.filter(({ id }) => id !== body.id), { id: body.id, dueAt }] };
 }
 
-/** Undoes `retried()`, which was applied to the view `before`, unless a later retry has listed the job again. */
-export function retryWithdrawn(state: KeyRecord | null, id: string, before: KeyView): KeyRecord | undefined {
-  if (!state?.sent.some((job) => job.id === id && job.dueAt === before.now)) return undefined;
-  const last = state.last?.id === id ? before.value?.last : state.last;
-  return { ...state, last, sent: state.sent.filter((job) => job.id !== id) };
+/** Undoes `retried()`, which has changed `before` into `after`, unless a later retry has listed the job again. */
+export function retryWithdrawn(
+  state: KeyRecord | null,
+  id: string,
+  { before, after }: Record<'before' | 'after', KeyRecord | null>,
+): KeyRecord | undefined {
+  const own = sentJobOf(state, id);
+  if (state === null || own === undefined || own.dueAt !== sentJobOf(after, id)?.dueAt) return undefined;
+  const last = state.last?.id === id ? before?.last : state.last;
+  const earlier = sentJobOf(before, id);
+  const sent = state.sent.flatMap((job) => (job === own ? (earlier ?? []) : job));
+  return { ...state, last, sent };
+}
+
+function sentJobOf(state: KeyRecord | null, id: string): SentJob | undefined {
+  return state?.sent.find((job) => job.id === id);
 }
 
 export function memberBatchIdOf(job: Pick<JobBody, 'batch'> | null | undefined): string | undefined {

@@ -37,6 +37,7 @@ import {
   type KeyView,
   reserved,
   RESERVED_MS,
+  uncontended,
   UNUSED_KEY,
   withLast,
 } from './key-record.js';
@@ -72,6 +73,7 @@ export class KeyedPush {
   /** In a transaction, SQL combines the lookups that pass the same object. */
   readonly #findOptions: Record<'drop' | 'join', FindOptions>;
   #tries = 0;
+  #isSingle = false;
 
   constructor(parts: KeyParts, options: CommitOptions = {}, rule?: KeyRule) {
     this.#parts = parts;
@@ -89,6 +91,7 @@ export class KeyedPush {
     const entries = entriesOf(this.#parts, jobs, policies, this.#options.transaction);
     const error = problemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
+    this.#isSingle = jobs.length === 1;
     const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
     for (let open = entries.filter(({ duplicateOf }) => !duplicateOf); open.length > 0; this.#tries += 1) {
       try {
@@ -226,10 +229,12 @@ export class KeyedPush {
     const { records } = this.#parts.nextJobs;
     const [key, state] = [entry.key as string, view.value ?? UNUSED_KEY];
     // A backend frees the key of a kept job, so only a write of the record can tell which push came first.
-    const taken = this.#rule ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
+    const withOwn = this.#rule ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
+    const taken = uncontended(withOwn, view.now);
     if (taken === state) {
       // While workers drain the keys of a large call, one of their records has always just changed.
-      if (this.#tries <= 1) entry.conditions?.checks.push(records.replacementOf(key, view, null));
+      if (this.#tries <= 1 || this.#isSingle)
+        entry.conditions?.checks.push(records.replacementOf(key, view, null));
     } else if (isReserved(state, view.now)) entry.conditions = null;
     else
       entry.conditions?.holds.push(records.holdOf(key, view, taken, reserved(state, view.now || Date.now())));

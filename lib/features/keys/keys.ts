@@ -162,8 +162,8 @@ export class Keys implements WorkerFeature, KeyedWriter {
     return hasNext((await this.#read(keyRecordId(queue, hash))).value, id);
   }
 
-  retake(job: NewJob | StoredFailedJob): Promise<boolean> {
-    return takeKey(this.#parts, job);
+  async retake(job: NewJob | StoredFailedJob): Promise<boolean> {
+    return (await takeKey(this.#parts, job)) !== null;
   }
 
   async keepFor({ queue, header, body }: JobTemplate): Promise<void> {

@@ -25,8 +25,10 @@ import { holderOf, type Holders } from './holders.js';
 import {
   advanced,
   blocked,
+  contended,
   handedOver,
   hasNext,
+  isContended,
   isPlacedNext,
   jobIdOf,
   keepingSent,
@@ -137,6 +139,9 @@ export class NextJobs {
     const { key, template, onDuplicate } = offer;
     const { id } = template.body;
     const pushedMs = producerMs();
+    const mayTie =
+      onDuplicate !== 'replace' && this.#place === 'backend' && this.records.client.commits.backend !== null;
+    let hasContended = false;
     const gather = async ({ value }: KeyView) => {
       this.#unwritten.delete(id);
       const state = value ?? UNUSED_KEY;
@@ -154,6 +159,8 @@ export class NextJobs {
       if (holder) return { holder };
       if (awaitsRetry(found, onDuplicate)) return 'busy';
       const needed = (found.sent ?? []).filter(({ hasExpired }) => onDuplicate === 'replace' || !hasExpired);
+      const mustWait = Boolean(found.queued) || needed.length > 0;
+      if (mayTie && mustWait && !(hasContended && isContended(state))) return 'contend';
       this.#unwritten.add(id);
       const isNextUnwritten = next !== null && this.#unwritten.delete(next.template.body.id);
       return {
@@ -162,7 +169,8 @@ export class NextJobs {
       };
     };
     let tries = 0;
-    const decide = (facts: Awaited<ReturnType<typeof gather>>, { now }: KeyView) => {
+    const decide = (facts: Awaited<ReturnType<typeof gather>>, { value, now }: KeyView) => {
+      if (facts === 'contend') return contended(value ?? UNUSED_KEY, now);
       if (typeof facts === 'string' || facts.state === undefined) return undefined;
       const state = withNext(facts.state, offer, [now, pushedMs], now);
       return new WithEffects(state, {
@@ -173,9 +181,11 @@ export class NextJobs {
       });
     };
     let isWritten = false;
-    const { facts, view } = await this.records
-      .decide(key, gather, decide, known)
-      .finally(() => (isWritten = this.#unwritten.delete(id)));
+    const update = (from: KeyView | undefined) =>
+      this.records.decide(key, gather, decide, from).finally(() => (isWritten = this.#unwritten.delete(id)));
+    let { facts, view } = await update(known);
+    // The holders are looked up again after that write, because a push may have taken the key just before it.
+    for (hasContended = true; facts === 'contend';) ({ facts, view } = await update(view));
     if (facts === 'busy') return facts;
     if (typeof facts !== 'string' && facts.holder) return { holder: facts.holder };
     if (hasNext(view.value, id)) return { view };
@@ -256,8 +266,8 @@ export class NextJobs {
       this.#holders.readStatus(id),
       this.#holdersOf(key, state),
     ]);
-    // A slow caller may come after the job has run and left the history.
-    if (own === null && !(await this.#isStillNext(key, id))) return 'pushed';
+    // A slow caller may come after the job has run and left the history. A placed job has had a status since its push.
+    if (own === null && (next.isPlaced || !(await this.#isStillNext(key, id)))) return 'pushed';
     await this.#repairRecordsOf(next, own);
     if (isPlacedNext(state, id)) return this.#preparePlaced(key, next, own, found);
     if (own?.state === 'cancelled') {
