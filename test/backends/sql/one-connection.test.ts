@@ -1,4 +1,4 @@
-// Behind a pooler, open transactions can hold every server connection. A proxy that is down stands for that here.
+// Behind a pooler, open transactions can hold every server connection. A proxy that is down or stalled stands for that here.
 import { Test } from '@nestjs/testing';
 import { Client, Pool } from 'pg';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -8,6 +8,7 @@ import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 import { isTested } from '../../support/servers.js';
+import { newJob, openBackend } from '../../support/sql/files.js';
 import { startPgbouncer } from '../../support/sql/private-pgbouncer.js';
 import { administer, connectionTo, driverNamed, newDatabase, urlOf } from '../../support/sql/servers.js';
 
@@ -141,6 +142,20 @@ describe.runIf(isTested('postgres'))('under read committed, without a connection
     });
     shop.proxy.up();
     expect((await queue.getWaiting()).map(({ id }) => id).toSorted()).toEqual(['new', 'waiting']);
+  });
+
+  it('a transaction completes a job', async () => {
+    const shop = await newShop();
+    // A request over the stalled proxy would outlast the test.
+    const backend = await openBackend({ url: shop.url, commandTimeoutMs: 600_000 });
+    const job = newJob();
+    await shop.committed((transaction) => backend.store([job], { transaction }));
+    const [{ receipt, header }] = await backend.reserve(['mail'], 1);
+    shop.proxy.stall();
+    const complete = (transaction) =>
+      backend.markCompleted({ id: job.id, header, handle: receipt }, '{}', transaction);
+    expect(await shop.committed(complete)).toBe(true);
+    shop.proxy.resume();
   });
 
   it('a user who may only push gets its duplicate', async () => {

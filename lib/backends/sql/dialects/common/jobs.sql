@@ -29,7 +29,8 @@ select serial, stored_at from kinetis_queue_jobs where seq = :seq and token = :t
 
 -- name: copies
 -- Returns the rows of one job, except the row `seq`. A push that is repeated after a crash can store a job twice.
-select seq, token, serial, jobs.body from kinetis_queue_jobs jobs where id = :id and seq <> :seq;
+-- In the application's transaction, values arrive as text.
+select seq, token, serial, jobs.body from kinetis_queue_jobs jobs where id = :id and seq <> :seq /*if postgresql: ::bigint */;
 
 -- name: removeUncommitted
 -- Deletes a job that the application's transaction has stored. With the index of ids, InnoDB would lock the gap for new jobs.

@@ -23,7 +23,7 @@ where version is distinct from known;
 
 -- name: listGroups
 -- Returns the records of several groups, those of each group in order. As in `read`, each group is one index lookup.
--- The casts are for the application's transaction, which gets each value as a string.
+-- In the application's transaction, values arrive as text.
 select records.*, kinetis_now() as now
 from unnest((select :texts::text[])) as given (list_group)
 cross join lateral (
