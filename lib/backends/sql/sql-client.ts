@@ -8,7 +8,7 @@ import {
   type SqlSession,
 } from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
-import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
+import { Blocked, failedAs, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
 import { eventLoopTurn, retryWhileLocked } from './waits.js';
 
@@ -99,7 +99,7 @@ export class SqlClient {
     }
   }
 
-  /** Opens a server's database like `backgroundSession()`. Other calls wait for the work, and any error is left to them. */
+  /** Opens a server's database like `backgroundSession()`. Other calls wait for the work. It never rejects. */
   async openInBackground(work: Work<unknown>): Promise<void> {
     const opening = this.#opening === undefined ? this.#openOnce(work) : this.backgroundSession(work);
     await opening.catch(() => undefined);
@@ -154,7 +154,7 @@ export class SqlClient {
       if (prepare !== null) await this.#runOn(database, prepare);
       // On SQLite, the application may hold the only connection while it waits for a push.
       if (firstWork !== undefined && database.dialect.name !== 'sqlite')
-        await this.#runOn(database, firstWork).catch(() => undefined);
+        await this.#runOn(database, firstWork).catch(unlessTimeout);
       return database;
     } catch (error) {
       await this.#release();
@@ -173,6 +173,11 @@ export class SqlClient {
     };
     return retryWhileLocked(attempt, given?.longestLockWaitMs ?? this.#longestLockWaitMs);
   }
+}
+
+/** The calls that wait for the work would otherwise wait as long again for their own statements. */
+function unlessTimeout(error: unknown): void {
+  if (failedAs(error, 'unknown')) throw error;
 }
 
 /** Classifies an error of the driver, and removes the payloads from it. */

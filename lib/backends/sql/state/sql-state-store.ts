@@ -33,7 +33,12 @@ import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { adaptTransaction } from '../transactions/orm-adapters.js';
 import { readDuring, readInside } from '../transactions/read-in-transaction.js';
-import { asConflict, inTransactionOfPush, joinTransaction } from '../transactions/join-transaction.js';
+import {
+  asConflict,
+  inTransactionOfPush,
+  joinTransaction,
+  onSecondConnection,
+} from '../transactions/join-transaction.js';
 import { eventLoopTurn } from '../waits.js';
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
@@ -144,7 +149,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
 
   async #runDuring<T>(given: unknown, read: StateWork<T>): Promise<T> {
     try {
-      const dialect = await this.#open();
+      const dialect = await onSecondConnection(this.#open());
       return await readDuring(this.#client, this.settings, given, (session) => read(session, dialect));
     } catch (error) {
       throw await this.translate(error);

@@ -6,9 +6,9 @@ import {
   UnserializableJobException,
 } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import type { SqlSession, Statements } from '../executor/sql-executor.js';
+import { AcquireFailed, type SqlSession, type Statements } from '../executor/sql-executor.js';
 import { readyQueuesOf } from '../job-row.js';
-import { StatementFailed, translateError, withoutValues } from '../server-errors.js';
+import { failedAs, StatementFailed, translateError, withoutValues } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { TABLES } from '../tables.js';
@@ -137,7 +137,7 @@ async function runJoined<T>(
   transaction: AdaptedTransaction,
   work: JoinedWork<T>,
 ): Promise<T> {
-  const { executor, dialect } = await client.database();
+  const { executor, dialect } = await onSecondConnection(client.database());
   const isOwnOrm =
     executor.ormConnection !== undefined && executor.ormConnection === transaction.ormConnection;
   try {
@@ -163,6 +163,21 @@ async function runJoined<T>(
   } catch (error) {
     if (!meansNoTransaction(error)) throw failureOf(dialect, error);
     throw notInTransaction({ cause: withoutValues(error) });
+  }
+}
+
+/** Waits for a read on a connection of the queue, while the caller holds another. */
+export async function onSecondConnection<T>(read: Promise<T>): Promise<T> {
+  try {
+    return await read;
+  } catch (error) {
+    if (!failedAs(error, 'unknown')) throw error;
+    throw new AcquireFailed(
+      'lost',
+      'the database did not respond on a second connection, which this call needs next to that of your transaction. Behind ' +
+        'a pooler, open transactions may hold all server connections (docs/backends/sql-connections.md).',
+      { cause: error.cause },
+    );
   }
 }
 
@@ -198,7 +213,7 @@ async function locate(client: SqlClient, dialect: SqlDialect, id: unknown): Prom
   const known = locations.get(dialect);
   if (known !== undefined && known.id === id && id !== '') return known;
   // A mismatch is checked again, because a restart or a failover changes the identity.
-  const own = await client.session(findLocation);
+  const own = await onSecondConnection(client.session(findLocation));
   // An in-memory SQLite database has no file name, and is private to its connection.
   if (own.id !== id || id === '') throw otherDatabase();
   return own;

@@ -1,9 +1,10 @@
 // Reads for a caller that waits in its transaction. They use that transaction's connection if they can. Behind a pooler, open
 // transactions may hold every server connection, and each of them would wait for a second one until it times out.
+import { AcquireFailed } from '../executor/sql-executor.js';
 import { failedAs } from '../server-errors.js';
 import { failureOf, type SqlClient, type Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { joinTransaction } from './join-transaction.js';
+import { joinTransaction, onSecondConnection } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
 import { isOwnTransaction } from './own-transaction.js';
 
@@ -15,7 +16,7 @@ export async function readDuring<T>(
   read: Work<T>,
 ): Promise<T> {
   const inside = await readInside(client, settings, given, read);
-  return inside === null ? client.session(read) : inside.result;
+  return inside === null ? onSecondConnection(client.session(read)) : inside.result;
 }
 
 /** Returns null if the transaction cannot read the latest rows. It also sees the rows that it has written. */
@@ -25,7 +26,7 @@ export async function readInside<T>(
   given: unknown,
   read: Work<T>,
 ): Promise<{ readonly result: T } | null> {
-  const { dialect } = await client.database();
+  const { dialect } = await onSecondConnection(client.database());
   const isOwn = isOwnTransaction(client, given);
   if (dialect.name === 'mysql' && !isOwn) return null;
   const transaction = await adaptTransaction(given);
@@ -39,7 +40,7 @@ export async function readInside<T>(
       return failedAs(error, 'forbidden') && caller?.hasQueuesRole === false ? null : { error };
     }
     // The transaction may be on another database. If it has ended instead, the caller's write reports that.
-  }).catch((error: unknown) => (isOwn ? { error } : null));
+  }).catch((error: unknown) => (isOwn || error instanceof AcquireFailed ? { error } : null));
   if (outcome !== null && 'error' in outcome) throw outcome.error;
   return outcome;
 }
