@@ -124,7 +124,7 @@ export class QueueSchedules {
 
   /**
    * Creates or replaces a run-time schedule. A paused schedule stays paused. An unchanged timing keeps its next due
-   * time, so it is safe to call this at every boot. A changed timing starts now.
+   * time, so it is safe to call this at every boot. A changed timing starts now, and so does a schedule that had ended.
    */
   async upsert<Use extends Usage = 'call'>(
     name: string,
@@ -139,7 +139,7 @@ export class QueueSchedules {
           `${call}: the schedule "${name}" is declared in code. Use another name, or delete the declaration and call remove().`,
         );
       }
-      return withPlan(state, plan, template, now);
+      return withPlan(name, state, plan, template, now);
     });
     this.#connection.timers.expect();
     return this.#withRuns(name, view);

@@ -84,7 +84,8 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
     const isSame = kept !== null && JSON.stringify(old) === JSON.stringify(repeat);
     const maxRuns = isSame ? kept.maxRuns : plan.maxRuns && plan.maxRuns + (before?.runs ?? 0);
     const startAt = kept ? kept.startAt : startOf(source);
-    const state = schedules.withPlan(
+    const state = await schedules.withPlan(
+      name,
       before && schedules.caughtUp(before),
       { ...plan, startAt, maxRuns },
       template,
@@ -168,7 +169,7 @@ async function withRun(
   if (notes) await binding.annotate(body.id, () => notes);
   const { next } = await schedules.upcomingOf(name, state);
   const pushing: ScheduleState = {
-    ...schedules.withPlan(state, { ...plan, startAt: next(at) }, state.template, now),
+    ...(await schedules.withPlan(name, state, { ...plan, startAt: next(at) }, state.template, now)),
     pending: [...state.pending, { ...template, body, delaySeconds: delay / 1_000 }],
     ahead: { id: body.id, at },
     cursor: Math.min(state.cursor, at),

@@ -47,6 +47,31 @@ describe.for(['its own', 'a separate'])('a scheduler on a backend with %s state 
     expect(await queue.getDelayed()).toMatchObject([{ id: idAt(4) }]);
   });
 
+  test.for([
+    [
+      { ...HOURLY, limit: 1 },
+      { ...HOURLY, limit: 9 },
+    ],
+    [{ ...HOURLY, limit: 1 }, HOURLY],
+    [
+      { ...HOURLY, endDate: START + 1.5 * HOUR },
+      { ...HOURLY, endDate: START + 99 * HOUR },
+    ],
+    [{ every: HOUR, endDate: START + 0.5 * HOUR }, { every: HOUR }],
+    [
+      { every: HOUR, limit: 1 },
+      { every: HOUR, limit: 9 },
+    ],
+  ])('continues with its next due time if it has ended and is extended: %j', async ([before, after]) => {
+    const { queue, countAt, work } = await setUp();
+    await queue.upsertJobScheduler('a', before);
+    await countAt(1);
+    await work();
+    expect(await countAt(5)).toBe(0);
+    expect(await queue.upsertJobScheduler('a', after)).toMatchObject({ id: idAt(6) });
+    expect(await queue.getJobCounts('waiting', 'delayed')).toMatchObject({ waiting: 0, delayed: 1 });
+  });
+
   test('stops and continues with its native schedule', async () => {
     const { queue, schedules, countAt, work } = await setUp();
     await queue.upsertJobScheduler('a', HOURLY);

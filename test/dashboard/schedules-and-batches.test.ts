@@ -12,7 +12,7 @@ test('only a retired schedule can be removed', async () => {
     const declared = new DeclaredSchedule({ name, everySeconds: 60, job: () => new Pay('a') });
     await queue.connection
       .feature(Scheduler)
-      .update(name, (_, { now }) => withRetired(declared.seenIn(null, now), name === 'old'));
+      .update(name, async (_, { now }) => withRetired(await declared.seenIn(null, now), name === 'old'));
   }
   expect((await get('page=schedules')).text.match(/do=remove-schedule/g)).toHaveLength(1);
   expect((await post({ do: 'remove-schedule', schedule: 'live' })).status).toBe(409);

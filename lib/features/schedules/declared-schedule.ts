@@ -82,8 +82,14 @@ export class DeclaredSchedule {
   }
 
   /** Records that this schedule is declared now. It replaces a run-time schedule of the same name. */
-  seenIn(state: ScheduleState | null, now: number): ScheduleState {
-    return withPlan(state, { ...this.rules, job: this.definition.name, queue: this.queue }, null, now);
+  seenIn(state: ScheduleState | null, now: number): Promise<ScheduleState> {
+    return withPlan(
+      this.name,
+      state,
+      { ...this.rules, job: this.definition.name, queue: this.queue },
+      null,
+      now,
+    );
   }
 
   #sampled(): PushRequest {

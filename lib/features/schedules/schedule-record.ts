@@ -11,7 +11,7 @@ import {
   TIMER_LEASE_MS,
 } from '../../state/index.js';
 import { EVERY_SECONDS, MISSED, OVERLAP, type Rules } from './schedule-options.js';
-import { isSameTiming, type NextTime, nextTimeOf } from './timing.js';
+import { hasSameBounds, isSameTiming, type NextTime, nextTimeOf, type Period, skipping } from './timing.js';
 
 /** A schedule from code expires when no worker has declared it for this long. */
 export const UNUSED_MS = 30 * 24 * 3_600_000;
@@ -47,8 +47,10 @@ export interface Firing {
 export interface Plan extends Rules {
   readonly job: string;
   readonly queue: string;
-  /** When this timing was first stored. Nothing is due before then. */
+  /** When this timing was first stored, or continued after its end. Nothing is due before then. */
   readonly since: number;
+  /** The periods in which the schedule had ended. They are stored only if due times from before them are still open. */
+  readonly ended?: readonly Period[] | undefined;
   readonly seenAt: number;
   /** Whether `upsert()` left the queue to the job's class. It is absent on declared schedules, and if it is not known. */
   readonly followsJob?: boolean;
@@ -72,7 +74,7 @@ export interface ScheduleState {
   readonly v: 1 | 2;
   /** How many jobs the schedule has created. */
   readonly runs?: number;
-  /** The last one is the newest. In a rolling deploy, a schedule from code has one plan for each timing. */
+  /** The last one is the newest. In a rolling deploy, a schedule from code has one plan for each timing and its bounds. */
   readonly plans: readonly Plan[];
   /** The job of a run-time schedule, or null for a schedule from code. */
   readonly template: JobTemplate | null;
@@ -118,6 +120,7 @@ const STATE = v.object({
         job: v.string(),
         queue: NAME,
         since: TIME,
+        ended: v.optional(v.array(v.object({ from: TIME, to: TIME }))),
         seenAt: TIME,
       }),
     ),
@@ -157,7 +160,12 @@ export function stateIn({ record, value }: ScheduleView): ScheduleState | null {
 export function withTimesUpTo(now: number, state: ScheduleState): ScheduleState {
   const past = (time: number): number => (isAhead(time, now) ? now : time);
   if (!isAhead(state.cursor, now) && !state.plans.some(({ seenAt }) => isAhead(seenAt, now))) return state;
-  const plans = state.plans.map((plan) => ({ ...plan, since: past(plan.since), seenAt: past(plan.seenAt) }));
+  const plans = state.plans.map((plan) => ({
+    ...plan,
+    since: past(plan.since),
+    ended: plan.ended?.map(({ from, to }) => ({ from: past(from), to: past(to) })),
+    seenAt: past(plan.seenAt),
+  }));
   return { ...state, cursor: past(state.cursor), plans };
 }
 
@@ -191,7 +199,7 @@ export async function upcomingOf(
   state: ScheduleState,
   plan = newestPlan(state),
 ): Promise<Upcoming> {
-  const next = await nextTimeOf(name, plan);
+  const next = skipping(await nextTimeOf(name, plan), plan.ended ?? []);
   const first = next(Math.max(state.cursor, plan.since, (plan.startAt ?? 0) - 1));
   return { first: first > (plan.endAt ?? Infinity) || runsLeft(state, plan) <= 0 ? Infinity : first, next };
 }
@@ -207,7 +215,7 @@ export async function missedInPause(
   const end = Math.min(now, plan.endAt ?? Infinity);
   if (first > end) return { missed: 0, hasMissedMore: false };
   const left = runsLeft(state, plan);
-  if (plan.everySeconds !== null) {
+  if (plan.everySeconds !== null && plan.ended === undefined) {
     const missed = 1 + Math.floor((end - first) / (next(first) - first));
     return { missed: Math.min(missed, left), hasMissedMore: false };
   }
@@ -223,21 +231,57 @@ export function runsLeft({ runs = 0 }: ScheduleState, { maxRuns = Infinity }: Ru
   return maxRuns - runs;
 }
 
+/** Returns the plan that a declaration has stored. */
+export function planFor({ plans }: ScheduleState, rules: Rules): Plan | undefined {
+  return plans.find((each) => isSameTiming(each, rules) && hasSameBounds(each, rules));
+}
+
+/** Drops a declaration's plan if a later one has changed its bounds. A rollback then continues from that later plan. */
+export function withoutOutdated(state: ScheduleState, rules: Rules): ScheduleState {
+  const plan = planFor(state, rules);
+  const latest = state.plans.findLast((each) => isSameTiming(each, rules));
+  return plan === latest ? state : { ...state, plans: state.plans.filter((each) => each !== plan) };
+}
+
 /** Stores a plan in a schedule, which may be new. An unchanged timing keeps its place and its missed times. */
-export function withPlan(
+export async function withPlan(
+  name: string,
   stored: ScheduleState | null,
   given: Omit<Plan, 'since' | 'seenAt'>,
   template: JobTemplate | null,
   now: number,
-): ScheduleState {
+): Promise<ScheduleState> {
   const state = stored ?? EMPTY;
-  const same = state.plans.find((each) => isSameTiming(each, given));
-  const plan = { ...given, since: same?.since ?? now, seenAt: now };
   const isShared = template === null && state.template === null;
-  const kept = state.plans.filter((each) => each === same || (isShared && each.seenAt > now - OLD_TIMING_MS));
+  const kept = state.plans.filter((each) => isShared && each.seenAt > now - OLD_TIMING_MS);
+  const same = planFor({ ...state, plans: kept }, given);
+  const previous = same ?? state.plans.findLast((each) => isSameTiming(each, given));
+  const { since, ended } = await startAfter(name, state, previous, given, now);
+  const plan = { ...given, since, ended, seenAt: now };
   const plans = same === undefined ? [...kept, plan] : kept.map((each) => (each === same ? plan : each));
   const isBounded = plans.some((each) => (each.startAt ?? each.endAt ?? each.maxRuns) !== undefined);
   return { ...state, v: isBounded ? 2 : 1, plans, template };
+}
+
+/** Decides which past due times a plan takes over. The time in which the previous plan had ended is not downtime. */
+async function startAfter(
+  name: string,
+  state: ScheduleState,
+  previous: Plan | undefined,
+  given: Rules,
+  now: number,
+): Promise<Pick<Plan, 'since' | 'ended'>> {
+  if (previous === undefined) return { since: now };
+  const { since, everySeconds, endAt = Infinity } = previous;
+  const ended = previous.ended?.filter(({ to }) => to > state.cursor) ?? [];
+  const hasEnded = endAt < now || runsLeft(state, previous) <= 0;
+  if (!hasEnded || hasSameBounds(previous, given)) return ended.length > 0 ? { since, ended } : { since };
+  // The due times that were missed before the end stay open, so `since` cannot move past them.
+  if ((await upcomingOf(name, state, previous)).first !== Infinity)
+    return { since, ended: [...ended.filter(({ from }) => from < endAt), { from: endAt, to: now }] };
+  if (everySeconds === null || previous.startAt !== undefined) return { since: now };
+  // The interval counts from `since`, and keeps its rhythm.
+  return { since: now - ((now - since) % Math.round(everySeconds * 1_000)) };
 }
 
 /** Notes it if `next` takes the place of a run-time schedule of another job. */

@@ -37,18 +37,19 @@ import {
   isRetired,
   newestPlan,
   type Plan,
+  planFor,
   scheduleRecordType,
   type ScheduleState,
   type ScheduleView,
   SEEN_EVERY_MS,
   stateIn,
   upcomingOf,
+  withoutOutdated,
   withReplaced,
   withRetired,
   withTimesUpTo,
 } from './schedule-record.js';
 import { ScheduleRuns } from './schedule-runs.js';
-import { isSameTiming } from './timing.js';
 
 const PENDING_POLL_MS = 20;
 /** The worker that has fired a declared schedule gets this head start for the next due time, so that workers rarely conflict. */
@@ -193,13 +194,13 @@ export class Scheduler implements WorkerFeature {
   /** Like `update()`, for a change that stores a plan. It warns if that replaces the schedule of another application. */
   async updatePlan(
     name: string,
-    change: (state: ScheduleState | null, now: number) => ScheduleState | undefined,
+    change: (state: ScheduleState | null, now: number) => Promise<ScheduleState> | undefined,
     known?: StateView,
   ): Promise<ScheduleView> {
     const view = await this.update(
       name,
-      (state, { now }) => {
-        const next = change(state, now);
+      async (state, { now }) => {
+        const next = await change(state, now);
         return next && withReplaced(state, next, now);
       },
       known,
@@ -242,7 +243,7 @@ export class Scheduler implements WorkerFeature {
       return { name, plan, rules: plan, templateAt: () => template };
     }
     const declared = this.#declared.get(name);
-    const plan = declared && state.plans.find((each) => isSameTiming(each, declared.rules));
+    const plan = declared && planFor(state, declared.rules);
     return declared === undefined || plan === undefined ? null : { ...declared.on(this.#connection), plan };
   }
 
@@ -274,7 +275,9 @@ export class Scheduler implements WorkerFeature {
 
   /** Records that the schedule is declared. A corrupt record is replaced, because the code has all that it needs. */
   #see(schedule: DeclaredSchedule, known: StateView): Promise<ScheduleView> {
-    const change = (state: ScheduleState | null, now: number) => {
+    const isStarting = !this.#idle.has(schedule.name);
+    const change = (stored: ScheduleState | null, now: number) => {
+      const state = stored && isStarting ? withoutOutdated(stored, schedule.rules) : stored;
       const plan = state?.template === null ? this.fireable(schedule.name, state)?.plan : undefined;
       return plan !== undefined && plan.retiredAtCursor === undefined && now < plan.seenAt + SEEN_EVERY_MS
         ? undefined

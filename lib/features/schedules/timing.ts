@@ -18,6 +18,12 @@ export interface TimingRule {
 /** Returns the first due time after the given one. Times are milliseconds since 1970. */
 export type NextTime = (after: number) => number;
 
+/** The time after `from`, up to and including `to`. */
+export interface Period {
+  readonly from: number;
+  readonly to: number;
+}
+
 export function isSameTiming(a: TimingRule, b: TimingRule): boolean {
   return (
     a.cron === b.cron &&
@@ -25,6 +31,10 @@ export function isSameTiming(a: TimingRule, b: TimingRule): boolean {
     a.everySeconds === b.everySeconds &&
     a.startAt === b.startAt
   );
+}
+
+export function hasSameBounds(a: TimingRule, b: TimingRule): boolean {
+  return a.endAt === b.endAt && a.maxRuns === b.maxRuns;
 }
 
 /** An interval counts from `startAt`, or else from `since`. The name gives `H` in a pattern the same value in every process. */
@@ -36,6 +46,12 @@ export async function nextTimeOf(
   if (everySeconds === null) return cachedCronTimes(name, cron ?? '', timeZone ?? 'UTC');
   const everyMs = Math.round(everySeconds * 1_000);
   return (after) => since + (Math.floor((after - since) / everyMs) + 1) * everyMs;
+}
+
+/** Leaves out the due times in some periods, which are in order. */
+export function skipping(next: NextTime, periods: readonly Period[]): NextTime {
+  return (after) =>
+    periods.reduce((time, { from, to }) => (time > from && time <= to ? next(to) : time), next(after));
 }
 
 /** Returns the last `limit` due times from `first`, which is one, up to `now`. Its cost does not grow with the gap. */
