@@ -6,6 +6,7 @@ import {
   type StoredBackoff,
   type WireObject,
 } from '../contract/index.js';
+import { BULLMQ_PREFIX } from '../features/schedules/index.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
 import type { DefinedJob } from '../jobs/index.js';
@@ -105,7 +106,7 @@ export function keyOf(id: string): string {
 
 /** `queue` is a native name, here and below. */
 export function scheduleNameOf(queue: string, id: string): string {
-  return `bullmq/${queue}/${/^[ -~]{0,100}$/.test(id) ? id : digestOf(id)}`;
+  return `${BULLMQ_PREFIX}${queue}/${/^[ -~]{0,100}$/.test(id) ? id : digestOf(id)}`;
 }
 
 export function labelOf(metadata: Readonly<Record<string, string>> | null | undefined): Label | null {

@@ -42,10 +42,12 @@ export async function checkSchedules(scope: Scope): Promise<HealthFinding[]> {
   const { schedules } = await new QueueSchedules({ connection: scope.connection } as Queue).list({
     limit: MAX_CHECKED,
   });
-  const findings = schedules.flatMap((schedule) => [
-    ...schedulePause(scope, schedule),
-    ...scheduleFindings(scope, schedule),
-  ]);
+  const findings: HealthFinding[] = [];
+  for (const schedule of schedules) {
+    const warnings =
+      schedule.error === null && !schedule.retired ? await timingWarnings(schedule.name, schedule) : [];
+    findings.push(...schedulePause(scope, schedule), ...scheduleFindings(scope, schedule, warnings));
+  }
   return findings.length > 0
     ? findings
     : checked('schedules', 'no schedule is paused, failing, blocked or overdue', schedules.length);
@@ -64,7 +66,8 @@ function schedulePause({ connection }: Scope, { name, queue, pause, retired }: S
   return [withAction(finding, connection, 'resume-schedule', { name })];
 }
 
-function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedule): HealthFinding[] {
+function scheduleFindings(scope: Scope, schedule: Schedule, warnings: readonly string[]): HealthFinding[] {
+  const { connection, waitedSeconds } = scope;
   const { name, queue, error, nextRunAt, blocked, recentRuns = [] } = schedule;
   const topic = `schedule ${name}`;
   const about = (cause: string, finding: Finding, id?: string | null): HealthFinding => ({
@@ -121,10 +124,7 @@ function scheduleFindings({ connection, waitedSeconds }: Scope, schedule: Schedu
       }),
     });
   }
-  return [
-    ...findings,
-    ...timingWarnings(schedule).map((text) => about('timing', warning(topic, text, 'change its timing'))),
-  ];
+  return [...findings, ...warnings.map((text) => about('timing', warning(topic, text, 'change its timing')))];
 }
 
 export async function checkBatches(scope: Scope): Promise<HealthFinding[]> {

@@ -184,6 +184,6 @@ export async function checkTiming(
       { cause },
     );
   }
-  for (const warning of timingWarnings(rules))
+  for (const warning of await timingWarnings(name, rules))
     connection.warnOnce(`The schedule "${name}": ${warning}`, warning);
 }

@@ -1,4 +1,5 @@
 import { describe } from '../../internal/describe.js';
+import { NEST_SCHEDULE, otherDaysWarning } from './cron-days.js';
 import { offsetsOf, type TimingRule } from './timing.js';
 
 interface Field {
@@ -10,6 +11,9 @@ interface Field {
   /** The names of the values, from `min`. */
   readonly names?: readonly string[];
 }
+
+/** Begins the name of a scheduler of the BullMQ classes. Those compare their patterns with BullMQ 5 instead. */
+export const BULLMQ_PREFIX = 'bullmq/';
 
 const MONTHS = 'january february march april may june july august september october november december';
 const WEEKDAYS = 'sunday monday tuesday wednesday thursday friday saturday';
@@ -60,17 +64,24 @@ function standardList(items: readonly string[], field: Field): string {
   return [...distinct, ...short.filter((_, index) => ranges[index] === null)].join(',');
 }
 
+/** Returns NaN unless the word is a number or the short name of a value. */
+function numberOf(word: string | undefined, { min, names = [] }: Field): number {
+  const index = names.findIndex((name) => name.slice(0, 3) === word?.toLowerCase());
+  return index === -1 ? Number(word) : min + index;
+}
+
+/** Sunday is both 0 and 7, so an increment of weekdays goes on to 7. */
+function highestOf({ unit, max }: Field): number {
+  return unit === 'weekday' ? 7 : max;
+}
+
 /** Returns null unless the item is a valid value or a range of them. */
-function rangeOf(item: string, { unit, min, max, names = [] }: Field) {
-  const numberOf = (word = ''): number => {
-    const index = names.findIndex((name) => name.slice(0, 3) === word.toLowerCase());
-    return index === -1 ? Number.parseInt(word, 10) : min + index;
-  };
+function rangeOf(item: string, field: Field) {
+  const { min, max } = field;
   const [, first, last = first, increment = 1] =
     /^(\d+|[a-z]{3})(?:-(\d+|[a-z]{3})(?:\/([1-9]\d*))?)?$/i.exec(item) ?? [];
-  const [from, to, size] = [numberOf(first), numberOf(last), max - min + 1];
-  // Sunday is both 0 and 7.
-  if (![from, to].every((value) => value >= min && value <= (unit === 'weekday' ? 7 : max))) return null;
+  const [from, to, size] = [numberOf(first, field), numberOf(last, field), max - min + 1];
+  if (![from, to].every((value) => value >= min && value <= highestOf(field))) return null;
   const values = new Set<number>();
   for (let value = from; value <= (from > to ? to + size : to); value += Number(increment))
     values.add(min + ((value - min) % size));
@@ -78,22 +89,29 @@ function rangeOf(item: string, { unit, min, max, names = [] }: Field) {
 }
 
 /** Explains the parts of a valid timing that probably do not mean what their author thought. */
-export function timingWarnings({ cron, timeZone }: Pick<TimingRule, 'cron' | 'timeZone'>): string[] {
+export async function timingWarnings(
+  name: string,
+  { cron, timeZone }: Pick<TimingRule, 'cron' | 'timeZone'>,
+): Promise<string[]> {
   const increments = fieldsOf(cron ?? '').flatMap(({ field, items }) =>
     items.flatMap((item) => incrementWarning(item, field) ?? []),
   );
   const zone = timeZone === null ? null : zoneWarning(timeZone);
-  return [...increments, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
+  const days =
+    cron === null || name.startsWith(BULLMQ_PREFIX) ? null : await otherDaysWarning(cron, NEST_SCHEDULE);
+  return [...increments, days, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
 }
 
 /** An increment is an interval only if it divides its field. With a range, the author has seen where the values end. */
-function incrementWarning(item: string, { unit, period, min, max }: Field): string | null {
-  const [, start, end, digits] = /^([*?H]|\d+)(-\d+)?\/(\d+)$/.exec(item) ?? [];
+function incrementWarning(item: string, field: Field): string | null {
+  const { unit, period, min, max } = field;
+  const [, start, end, digits] = /^([*?H]|\d+|[a-z]{3})(-\w+)?\/(\d+)$/i.exec(item) ?? [];
   const [increment, size] = [Number(digits), max - min + 1];
   if (digits === undefined || (increment <= size && (size % increment === 0 || end !== undefined)))
     return null;
   const values: number[] = [];
-  for (let value = Number(start) || min; value <= max; value += increment) values.push(value);
+  for (let value = numberOf(start, field) || min; value <= highestOf(field); value += increment)
+    values.push(value);
   const listed = values.length > 4 ? [values[0], values[1], '…', values.at(-1)] : values;
   const matches = start === 'H' ? 'starts again in' : `matches ${unit} ${listed.join(', ')} of`;
   return (

@@ -116,6 +116,7 @@ it.each([
   [{ cron: '*/45 * * * *' }, '0, 45'],
   [{ cron: '0 0 0-23/36 * * *' }, 'everySeconds'],
   [{ cron: '0 12 * * ? *' }, 'AWS'],
+  [{ cron: '0 3 15 * 0-6' }, '"0 3 15 * *"'],
   [{ cron: '0 0 */30 * *' }, '1, 31'],
   [{ cron: '*/15 0-23/5 * */3 *', timeZone: 'CET' }, null],
   [{ cron: '*/60 * * * *', timeZone: 'Europe/London' }, null],
