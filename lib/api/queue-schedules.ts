@@ -5,6 +5,7 @@ import {
   blockerOf,
   droppedIn,
   GROUP,
+  isReplaceable,
   isRetired,
   jobOf,
   missedInPause,
@@ -179,7 +180,8 @@ export class QueueSchedules {
   async remove(name: string): Promise<boolean> {
     parseArgument('remove(): name', SCHEDULE_NAME, name);
     const { records, declared } = this.#scheduler;
-    if (declared.has(name)) {
+    // A declaration does not replace every unreadable record, so that must be removable.
+    if (declared.has(name) && isReplaceable(await records.read(name))) {
       throw new InvalidQueueArgumentException(
         `remove(): the schedule "${name}" is declared in code. Call pause(), or delete it from provideSchedules().`,
       );

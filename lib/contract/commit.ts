@@ -120,6 +120,8 @@ export interface QueryingStateStore extends StateStore {
   lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<StateRecord | null | 'unchanged'>>;
   /** A store that has this method is not asked for groups in `lookUp()`. The calls of one tick share a request. */
   mayHaveAny?(kind: string, group: string): Promise<boolean>;
+  /** Makes leased records due `inMs` from now, unless their version has changed. It may skip one that is locked. */
+  postpone(kind: string, records: readonly StateRecord[], inMs: number): Promise<void>;
   /** Like `list()` in either direction, with the place of each record. */
   listPlaced(kind: string, group: string, query: PlacedQuery, isReversed: boolean): Promise<PlacedRecords>;
   /** Counts up to `most` records of several groups. A store has it if its `count()` grows with the group. */

@@ -6,3 +6,4 @@ export * from './records.js';
 export * from './state-client.js';
 export * from './timer-pace.js';
 export * from './timers.js';
+export * from './unreadable.js';

@@ -14,6 +14,8 @@ import {
   type Storage,
   viewAfter,
 } from './state-client.js';
+import { isTimerKind } from './timers.js';
+import { UnreadableRecord } from './unreadable.js';
 
 const PAGE_SIZE = 200;
 const TOMBSTONE = 'null';
@@ -45,6 +47,8 @@ export interface RecordType<Value> {
   readonly schema: v.GenericSchema;
   /** The value is a string that is stored as it is. Other values are stored as JSON. */
   readonly isText?: boolean;
+  /** Whether a record that fails the schema must be kept, and so cannot count as absent. Defaults to true for a timer. */
+  readonly keepsUnreadable?: boolean;
   readonly waitable?: Waitable<RecordView<Value>>;
   /** Adds what the writers of a value do not know. */
   stored?(value: Value): Value;
@@ -54,7 +58,7 @@ export interface RecordType<Value> {
   storage(value: Value, id: string): Awaitable<Storage | null>;
 }
 
-/** A record at the store's time `now`. `value` is null if the record is absent, corrupt or a tombstone. */
+/** A record at the store's time `now`. `value` is null if the record is absent, unreadable or a tombstone. */
 export interface RecordView<Value> extends StateView {
   readonly value: Value | null;
 }
@@ -74,14 +78,15 @@ export type RecordChange<Value> = (
 ) => Awaitable<Value | WithEffects<Value> | null | undefined>;
 
 /**
- * Reads, updates and watches the records of one type. A corrupt record counts as absent, so that it blocks nothing. It is
- * logged, and stays until a write replaces it.
+ * Reads, updates and watches the records of one type. A record that fails its schema is logged. With `keepsUnreadable`, reading
+ * or updating it throws `UnreadableRecord`. Otherwise it counts as absent, and stays until a write replaces it.
  */
 export class Records<Value> {
   readonly #client: () => StateClient;
   readonly kind: string;
   readonly #type: RecordType<Value>;
   readonly #prefix: string;
+  readonly #keepsUnreadable: boolean;
   #poll: RecordPoll<RecordView<Value>> | null = null;
 
   /** `client` is not called before the first request, because a connection gets its state store after its features. */
@@ -90,6 +95,7 @@ export class Records<Value> {
     this.kind = type.kind;
     this.#type = type;
     this.#prefix = type.prefix ?? '';
+    this.#keepsUnreadable = type.keepsUnreadable ?? isTimerKind(type.kind);
   }
 
   get client(): StateClient {
@@ -112,7 +118,7 @@ export class Records<Value> {
 
   async read(id: string, last?: RecordView<Value>): Promise<RecordView<Value>> {
     const view = await this.client.read(this.kind, this.nameOf(id), last?.record ?? undefined);
-    return last?.record === view.record ? { ...last, now: view.now } : this.viewOf(view);
+    return last?.record === view.record ? { ...last, now: view.now } : this.#readable(view);
   }
 
   /** Reads by an id that may come from a URL. One that no job or batch can have could fail other reads of its request. */
@@ -132,7 +138,7 @@ export class Records<Value> {
             return putOf(uniqueText(), written.text, storage);
           });
     const encode = (current: StateView): Awaitable<StateChange> => {
-      const view = this.viewOf(current);
+      const view = this.#readable(current);
       return andThen(change(view.value, view), (changed): Awaitable<StateChange> => {
         if (!(changed instanceof WithEffects)) return changed === undefined ? undefined : putFor(changed);
         const completion = async () => {
@@ -231,7 +237,7 @@ export class Records<Value> {
   /** Replaces a matching JSON record with a tombstone. It reads as absent, but a late write that creates the record conflicts with it. */
   async leaveTombstone(id: string, matches: (value: Value | null) => boolean, inMs: number): Promise<void> {
     await this.client.update(this.kind, this.nameOf(id), (view) =>
-      matches(this.viewOf(view).value) ? putOf(uniqueText(), TOMBSTONE, { expires: { inMs } }) : undefined,
+      matches(this.#readable(view).value) ? putOf(uniqueText(), TOMBSTONE, { expires: { inMs } }) : undefined,
     );
   }
 
@@ -266,11 +272,12 @@ export class Records<Value> {
     );
   }
 
-  /** Visits a whole group, one page at a time. */
+  /** Visits a whole group, one page at a time. It leaves out the unreadable records that are kept. */
   async forEach(group: string, visit: (id: string, view: RecordView<Value>) => unknown): Promise<void> {
     for (let cursor: string | null | undefined; cursor !== null;) {
       const page = await this.list(group, PAGE_SIZE, cursor);
-      await Promise.all(page.views.map((view) => visit(view.id, view)));
+      const views = page.views.filter((view) => !this.#isKeptUnreadable(view));
+      await Promise.all(views.map((view) => visit(view.id, view)));
       cursor = page.cursor;
     }
   }
@@ -279,6 +286,19 @@ export class Records<Value> {
     if ('value' in view) return view as RecordView<Value>;
     const { now, record } = view;
     return { now, record, value: record && this.#parse(record.value) };
+  }
+
+  #readable(current: StateView): RecordView<Value> {
+    const view = this.viewOf(current);
+    if (view.record && this.#isKeptUnreadable(view)) throw new UnreadableRecord(this.kind, view.record.name);
+    return view;
+  }
+
+  /** A guess from `newView()` has no value either, but was never written. */
+  #isKeptUnreadable({ value, record }: RecordView<Value>): boolean {
+    return (
+      value === null && this.#keepsUnreadable && Boolean(record?.updatedAt) && record?.value !== TOMBSTONE
+    );
   }
 
   #textOf(value: Value): string {
@@ -294,8 +314,8 @@ export class Records<Value> {
       // The error would show a part of the record, which may hold a job's arguments.
     }
     this.client.warn(
-      `A record of the kind "${this.kind}" is corrupt, or a newer version wrote it. It counts as absent. Check whether ` +
-        'another program writes to the state store.',
+      `A record of the kind "${this.kind}" is corrupt, or a newer version wrote it. Check whether another program ` +
+        'writes to the state store.',
     );
     return null;
   }

@@ -5,6 +5,7 @@ import {
   type StateSnapshot,
 } from '../contract/index.js';
 import type { StateClient, StateView } from './state-client.js';
+import { UnreadableRecord, UnreadableTimers } from './unreadable.js';
 
 /** How long a worker has to handle a due record before another one takes over. */
 export const TIMER_LEASE_MS = 5_000;
@@ -30,6 +31,10 @@ export function timerKind(storedName: string): string {
   return `timer:${storedName}`;
 }
 
+export function isTimerKind(kind: string): boolean {
+  return kind.startsWith(timerKind(''));
+}
+
 /** What happened to a timer. It becomes a log entry with these fields. */
 export interface TimerReport {
   readonly event: `${'timer' | 'schedule'}.${'fired' | 'failed'}` | 'schedule.skipped' | 'job.undo-failed';
@@ -50,6 +55,11 @@ export type Report = (report: TimerReport) => void;
  * time, which a worker otherwise learns from its next poll.
  */
 export type TimerHandler = (id: string, view: StateView, report: Report) => Promise<number | void>;
+
+/** Parses the records of a feature. A handler gets only those that have a value. */
+interface TimerRecords {
+  viewOf(view: StateView): StateView & { readonly value: unknown };
+}
 
 /** The result of one poll. Times are on the store's clock, and Infinity means never. */
 export interface TimerPoll {
@@ -80,7 +90,8 @@ export class Timers {
   /** The workers of this process listen here for `expect()`. */
   readonly onExpected = new Set<(inMs: number) => void>();
   readonly #client: () => StateClient;
-  readonly #handlers = new Map<string, TimerHandler>();
+  readonly #handlers = new Map<string, { readonly records: TimerRecords; readonly handler: TimerHandler }>();
+  readonly #unreadable = new UnreadableTimers();
   readonly #runningWatched = new Set<string>();
   #running = 0;
   /** The store's time at the last poll. It is Infinity while a repair must be repeated. */
@@ -97,8 +108,8 @@ export class Timers {
   }
 
   /** `prefix` is from `timerPrefix()`, or empty for the names without one. */
-  on(prefix: string, handler: TimerHandler): void {
-    this.#handlers.set(prefix, handler);
+  on(prefix: string, records: TimerRecords, handler: TimerHandler): void {
+    this.#handlers.set(prefix, { records, handler });
   }
 
   /** Announces a timer that may be due before the next poll. */
@@ -116,15 +127,18 @@ export class Timers {
       ...watched.map(([name]) => client.read(this.kind, name)),
     ]);
     if (signal?.aborted) return { now, nextDueAt: Infinity, started: [], leased: 0, isFull: false };
+    const timers = records.map((record) => ({ record, view: this.readable({ record, now }) }));
+    const unreadable = timers.filter(({ view }) => view === null).map(({ record }) => record);
     this.#running += records.length;
     const started = [
-      ...records.map((record) =>
-        this.fire(record.name, { record, now }, report).finally(() => (this.#running -= 1)),
+      ...timers.flatMap(({ record, view }) =>
+        view ? this.fire(record.name, view, report).finally(() => (this.#running -= 1)) : [],
       ),
+      ...(unreadable.length === 0 ? [] : [this.#keep(unreadable, now, report)]),
       ...watched.map(([name, handler], index) => {
         this.#runningWatched.add(name);
         const handling = handler(name, views[index] as StateView, report);
-        return reported(name, handling, report).finally(() => this.#runningWatched.delete(name));
+        return this.#reported(name, now, handling, report).finally(() => this.#runningWatched.delete(name));
       }),
       ...this.#checkClock(now, report),
     ];
@@ -144,11 +158,47 @@ export class Timers {
     return store.readDue?.(this.kind, limit) ?? store.claimDue(this.kind, { limit, leaseMs: 0 });
   }
 
-  /** Passes a due record to its feature, and never rejects. The record of an unknown feature waits for a newer worker. */
-  fire(name: string, view: StateView, report: Report): Promise<number> {
-    const prefix = name.startsWith(TIMER_PREFIX) ? timerPrefix(name.split(':')[1] ?? '') : '';
+  /** Parses a timer. Returns null if it fails its schema or belongs to an unknown feature. Only a newer worker can fire it then. */
+  readable(view: StateView): StateView | null {
+    const parsed = view.record && this.#handlers.get(prefixOf(view.record.name))?.records.viewOf(view);
+    return parsed && parsed.value !== null ? parsed : null;
+  }
+
+  /** Passes a due record to its feature if it is readable, and never rejects. */
+  fire(name: string, due: StateView, report: Report): Promise<number> {
+    const [prefix, view] = [prefixOf(name), this.readable(due)];
     const named: Report = prefix === '' ? report : (each) => report({ timer: name, ...each });
-    return reported(name, this.#handlers.get(prefix)?.(name.slice(prefix.length), view, named), report);
+    const handling = view
+      ? this.#handlers.get(prefix)?.handler(name.slice(prefix.length), view, named)
+      : undefined;
+    return this.#reported(name, due.now, handling, report);
+  }
+
+  async #keep(records: readonly StateRecord[], now: number, report: Report): Promise<number> {
+    for (const { name } of records)
+      if (this.#unreadable.shouldReport(name, now))
+        report(failureOf(name, new UnreadableRecord(this.kind, name)));
+    await this.#unreadable.postpone(this.#client().store, this.kind, records, {
+      now,
+      leaseMs: TIMER_LEASE_MS,
+    });
+    this.#running -= records.length;
+    return Infinity;
+  }
+
+  async #reported(
+    name: string,
+    now: number,
+    handling: Promise<number | void> | undefined,
+    report: Report,
+  ): Promise<number> {
+    try {
+      return (await handling) ?? Infinity;
+    } catch (error) {
+      if (!(error instanceof UnreadableRecord) || this.#unreadable.shouldReport(name, now))
+        report(failureOf(name, error));
+      return Infinity;
+    }
   }
 
   async #lease({ store }: StateClient, limit: number): Promise<DueRecords> {
@@ -170,18 +220,14 @@ export class Timers {
   }
 }
 
-async function reported(
-  name: string,
-  handling: Promise<number | void> | undefined,
-  report: Report,
-): Promise<number> {
-  try {
-    return (await handling) ?? Infinity;
-  } catch (error) {
-    if (name.startsWith(TIMER_PREFIX)) report({ event: 'timer.failed', timer: name, error });
-    else report({ event: 'schedule.failed', schedule: name, error });
-    return Infinity;
-  }
+function prefixOf(name: string): string {
+  return name.startsWith(TIMER_PREFIX) ? timerPrefix(name.split(':')[1] ?? '') : '';
+}
+
+function failureOf(name: string, error: unknown): TimerReport {
+  return name.startsWith(TIMER_PREFIX)
+    ? { event: 'timer.failed', timer: name, error }
+    : { event: 'schedule.failed', schedule: name, error };
 }
 
 /** Whether a time was stored while the store's clock was ahead. This process's clock tells that from one that is behind now. */

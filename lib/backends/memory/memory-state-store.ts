@@ -121,6 +121,16 @@ export class MemoryStateStore implements QueryingStateStore {
     };
   }
 
+  async postpone(name: string, records: readonly StateRecord[], inMs: number): Promise<void> {
+    const kind = this.#kind(name);
+    const dueAt = this.#now() + inMs;
+    for (const record of records) {
+      const entry = kind.entries.get(record.name);
+      if (entry?.record.version === record.version) entry.dueAt = dueAt;
+    }
+    kind.nextDueAt = Math.min(kind.nextDueAt, dueAt);
+  }
+
   async readDue(kind: string, limit: number): Promise<StateSnapshot<StateRecord>> {
     const now = this.#now();
     const due = [...this.#kind(kind).entries.values()].filter(

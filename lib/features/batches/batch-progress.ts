@@ -144,7 +144,7 @@ export class BatchProgress {
   async handleDue(id: string, known: StateView, report: Report): Promise<void> {
     const { view, due: fresh } = await this.#records.change(id, (batch) => batch, known);
     const batch = batchIn(view);
-    // The record is corrupt, or its removal was interrupted.
+    // Its removal was interrupted.
     if (batch === null) return view.record === null ? undefined : this.#records.finishRemoval(id);
     const due = [...new Set([...fresh, ...dueCallbacks(batch)])];
     if (due.length > 0) return this.#pushCallbacks(id, due, view, report);

@@ -246,6 +246,7 @@ export class BatchRecords extends Records<BatchRecord> {
       prefix: `${id}:${part}:`,
       schema: PART_SCHEMAS[part],
       isText: part === 'states',
+      keepsUnreadable: true,
       storage,
     };
     return new Records<Parts[Name]>(() => this.client, type);

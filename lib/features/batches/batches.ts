@@ -109,7 +109,11 @@ export class Batches implements Feature, BatchHooks {
     this.records = new BatchRecords(connection, tracker, steps);
     this.progress = new BatchProgress(this.records, tracker);
     this.#collectors = new Collectors(this.records);
-    connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
+    const viewOf = (view: StateView) =>
+      (view.record?.name.includes(':', BATCH_PREFIX.length) ? this.records.journals : this.records).viewOf(
+        view,
+      );
+    connection.timers.on(BATCH_PREFIX, { viewOf }, (id, view, report) => this.#handleDue(id, view, report));
   }
 
   async close(): Promise<void> {

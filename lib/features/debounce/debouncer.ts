@@ -91,7 +91,9 @@ export class Debouncer implements WorkerFeature, CancelListener {
       () => connection.state('A debounced job'),
       debounceRecordType(connection.timers.kind),
     );
-    connection.timers.on(timerPrefix(DEBOUNCE), (hash, view, report) => this.fire(hash, view, report));
+    connection.timers.on(timerPrefix(DEBOUNCE), this.records, (hash, view, report) =>
+      this.fire(hash, view, report),
+    );
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
   }
 

@@ -31,6 +31,8 @@ export async function dueTimers(connection: QueueConnection, schedules: DueSched
   const work = records.length < MAX_READ ? [] : [MORE];
   const ofSchedules = new Map<string, StateView>();
   for (const record of records) {
+    // A worker that is started for an unreadable timer could do nothing with it.
+    if (connection.timers.readable({ now, record }) === null) continue;
     if (isHousekeeping(connection, record.name, { now, record })) continue;
     if (record.name.startsWith(TIMER_PREFIX))
       work.push({ queue: queueOf(connection, record.name, { now, record }) });

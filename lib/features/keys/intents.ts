@@ -33,7 +33,9 @@ export class Intents {
     );
     this.#parts = { ...parts, intentRecords: this.records };
     for (const prefix of INTENT_PREFIXES)
-      connection.timers.on(prefix, (_, view, report) => this.#fire(this.records.viewOf(view), report));
+      connection.timers.on(prefix, this.records, (_, view, report) =>
+        this.#fire(this.records.viewOf(view), report),
+      );
   }
 
   /** Whether a push can leave an intent in its transaction. */
@@ -99,8 +101,7 @@ export class Intents {
 
   /** The intents of a key are due together, and the timer of the first applies them all. */
   async #fire({ value, record }: RecordView<Intent>, report?: Report): Promise<void> {
-    if (record === null) return;
-    if (value === null) return this.records.deleteIf(record.name, record.version);
+    if (record === null || value === null) return;
     const { key } = value;
     while (this.#firing.has(key)) if ((await this.#firing.get(key))?.has(record.name)) return;
     const applying = this.#apply(key, undefined, report).finally(() => this.#firing.delete(key));

@@ -11,7 +11,7 @@ import {
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } from '../../queue/index.js';
-import { ABSENT, type Awaitable } from '../../state/index.js';
+import { ABSENT, type Awaitable, UnreadableRecord } from '../../state/index.js';
 import type { Read } from './holders.js';
 import {
   decideRepeats,
@@ -168,9 +168,19 @@ export class KeyedPush {
 
   /** The backend does not know a job that waits for its key or between its steps, or one that a rule keeps. */
   async #askRecords(entries: readonly KeyedEntry[]): Promise<void> {
+    // An unreadable record refuses only its own jobs. A relay would otherwise never store the others of its batch.
+    const recordOf = async (entry: KeyedEntry): Promise<KeyWithIntents> => {
+      try {
+        return await this.#recordOf(entry);
+      } catch (error) {
+        if (!(error instanceof UnreadableRecord)) throw error;
+        entry.outcome = failedWrite(error);
+        return ABSENT;
+      }
+    };
     let views: readonly KeyWithIntents[];
     try {
-      views = await Promise.all(entries.map((entry) => this.#recordOf(entry)));
+      views = await Promise.all(entries.map(recordOf));
     } catch (error) {
       if (!isNotSetUp(error)) this.#continueWithoutRecords(entries, error);
       return;
@@ -203,6 +213,7 @@ export class KeyedPush {
   }
 
   async #askRecord(entry: KeyedEntry, view: KeyWithIntents): Promise<void> {
+    if (entry.outcome !== undefined) return;
     const state = view.value ?? UNUSED_KEY;
     const found = await this.#contendersOf(entry, view);
     const wasPlaced = entry.isOrdered && found.sent?.some(({ id }) => id === entry.job.id);

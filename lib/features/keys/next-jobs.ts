@@ -121,10 +121,8 @@ export class NextJobs {
       push: (jobs) => backend.store(holders.areInStateStore ? jobs.map(withoutKey) : jobs),
       reject: async (job, error) => this.#recordEnd(job, { state: 'failed', error }),
     };
-    timers.on(KEY_PREFIX, async (key, view, report) => {
-      const known = this.records.viewOf(view);
-      if (known.value === null) await this.records.update(key, (state) => (state ? undefined : null), known);
-      else await this.advance(key, known, report);
+    timers.on(KEY_PREFIX, this.records, async (key, view, report) => {
+      await this.advance(key, this.records.viewOf(view), report);
     });
   }
 

@@ -28,6 +28,7 @@ const AHEAD_REST_MS = 1_000;
 
 export const GROUP = 'all';
 export const RECENT_RUNS = 10;
+const NEWEST_FORMAT = 2;
 const MAX_COUNTED_TIMES = 20;
 const MAX_ERROR_LENGTH = 1_000;
 
@@ -104,7 +105,7 @@ export interface ScheduleState {
 
 const TIME = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(8e15));
 const STATE = v.object({
-  v: v.picklist([1, 2]),
+  v: v.picklist([1, NEWEST_FORMAT]),
   runs: v.optional(v.number()),
   plans: v.pipe(
     v.array(
@@ -140,17 +141,28 @@ const STATE = v.object({
 
 export type ScheduleView = RecordView<ScheduleState>;
 
-/** A record's id is the schedule's name. */
+/** A record's id is the schedule's name. An unreadable one is listed with an error, and `isReplaceable()` protects it. */
 export function scheduleRecordType(kind: string): RecordType<ScheduleState> {
-  return { kind, schema: STATE, storage: storageOf };
+  return { kind, schema: STATE, keepsUnreadable: false, storage: storageOf };
 }
 
 /** Returns null if the record is absent, and throws if it is corrupt. */
 export function stateIn({ record, value }: ScheduleView): ScheduleState | null {
   if (record === null || value !== null) return value;
   throw new Error(
-    `The stored schedule "${record.name}" is corrupt, or a newer version wrote it. Upgrade, or upsert or remove the schedule.`,
+    `The stored schedule "${record.name}" is corrupt, or a newer version wrote it. Upgrade, or remove the schedule and create it again.`,
   );
+}
+
+/** Whether a new plan may replace a record. An unreadable one is kept if a newer version wrote it, or if it has a pending job. */
+export function isReplaceable({ record, value }: ScheduleView): boolean {
+  if (record === null || value !== null) return true;
+  try {
+    const { v: version, pending } = JSON.parse(record.value) as Partial<ScheduleState>;
+    return !(Number(version) > NEWEST_FORMAT || pending?.length);
+  } catch {
+    return true;
+  }
 }
 
 /**

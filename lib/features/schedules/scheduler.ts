@@ -13,6 +13,7 @@ import {
   type Report,
   type StateView,
   TIMER_LEASE_MS,
+  UnreadableRecord,
   WithEffects,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
@@ -34,6 +35,7 @@ import { replacementClashes } from './name-clashes.js';
 import { retireSchedules, type ScheduleSearch } from './retirement.js';
 import {
   GROUP,
+  isReplaceable,
   isRetired,
   newestPlan,
   type Plan,
@@ -88,7 +90,7 @@ export class Scheduler implements WorkerFeature {
     );
     this.runs = new ScheduleRuns(connection, this.records);
     this.deployments = new Deployments(connection, this);
-    connection.timers.on('', async (name, view, report) => {
+    connection.timers.on('', this.records, async (name, view, report) => {
       const pushed = await this.#push(name, this.records.viewOf(view), report);
       return (await this.#fire(name, pushed, report)).nextDueAt;
     });
@@ -186,7 +188,9 @@ export class Scheduler implements WorkerFeature {
   update(name: string, change: RecordChange<ScheduleState>, known?: StateView): Promise<ScheduleView> {
     const repairing: RecordChange<ScheduleState> = async (stored, view) => {
       const value = stored && withTimesUpTo(view.now, stored);
-      return (await change(value, { ...view, value })) ?? (value === stored ? undefined : value);
+      const next = await change(value, { ...view, value });
+      if (next && !isReplaceable(view)) throw new UnreadableRecord(this.records.kind, name);
+      return next ?? (value === stored ? undefined : value);
     };
     return this.records.update(name, repairing, known);
   }
@@ -273,7 +277,7 @@ export class Scheduler implements WorkerFeature {
     return nextDueAt + lagMs;
   }
 
-  /** Records that the schedule is declared. A corrupt record is replaced, because the code has all that it needs. */
+  /** Records that the schedule is declared. A corrupt record without a job is replaced, because the code has all that it needs. */
   #see(schedule: DeclaredSchedule, known: StateView): Promise<ScheduleView> {
     const isStarting = !this.#idle.has(schedule.name);
     const change = (stored: ScheduleState | null, now: number) => {

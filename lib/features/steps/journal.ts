@@ -57,6 +57,7 @@ export function expiryAfter(deadlineAt: number): { readonly at: number } {
 
 export const PAGES: RecordType<Page> = {
   kind: 'steps-page',
+  keepsUnreadable: true,
   schema: v.object({ deadlineAt: v.number(), entries: v.array(v.object({})) }),
   storage: ({ deadlineAt }) => ({ expires: expiryAfter(deadlineAt) }),
 };
@@ -121,7 +122,7 @@ export class Journal {
         else if (journal.#pages.length === 0) journal.#version = record.version;
         else if (record.version !== journal.#version)
           journal.#versions.set(journal.#pages.length, record.version);
-        // A corrupt or stray page keeps its number, or else no page could follow it.
+        // A stray page keeps its number, or else no page could follow it.
         journal.#add(value === null || isStray ? BLANK : value);
       }
     }

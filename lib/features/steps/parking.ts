@@ -144,10 +144,8 @@ export class Parking {
       reject: async () => undefined,
     };
     connection.parking = this;
-    connection.timers.on(STEPS_PREFIX, async (id, claimed, report) => {
-      const view = this.records.viewOf(claimed);
-      if (view.value !== null) await this.check(id, view, report);
-      else if (view.record !== null) await this.records.deleteIf(id, view.record.version);
+    connection.timers.on(STEPS_PREFIX, this.records, async (id, view, report) => {
+      await this.check(id, this.records.viewOf(view), report);
     });
   }
 

@@ -65,7 +65,7 @@ export class StoppedJobs {
     const { onPruned } = connection.backend;
     // After an error, the records expire.
     if (onPruned instanceof Set) onPruned.add((body) => void this.#notePruned(body).catch(() => undefined));
-    connection.timers.on(STOPPED_PREFIX, (id, view, report) =>
+    connection.timers.on(STOPPED_PREFIX, this.records, (id, view, report) =>
       this.#check(id, this.records.viewOf(view), report),
     );
   }

@@ -159,7 +159,7 @@ export function repairCancellations(
   finish: (id: string, noted: NotedCancellation) => Promise<boolean>,
 ): void {
   const timers = repairTimers<NotedCancellation>(tracker, NOTED);
-  tracker.connection.timers.on(NOTED.prefix, async (id, view) => {
+  tracker.connection.timers.on(NOTED.prefix, timers, async (id, view) => {
     const { value, record, now } = timers.viewOf(view);
     if (record && ((await finish(id, value ?? {})) || now - record.updatedAt >= LATE_MS))
       await timers.deleteIf(id, record.version);

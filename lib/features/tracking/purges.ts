@@ -103,7 +103,7 @@ export class PurgeTimer {
 
 export function repairPurges(tracker: Tracker): void {
   const [purges, { connection }] = [repairTimers<Purge>(tracker, PURGE), tracker];
-  connection.timers.on(PURGE.prefix, async (id, view) => {
+  connection.timers.on(PURGE.prefix, purges, async (id, view) => {
     const seen = purges.viewOf(view);
     const { value } = seen;
     const next = value && (await nextLook(tracker, value));

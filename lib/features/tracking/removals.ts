@@ -75,7 +75,7 @@ export async function removeUntracked(
 
 export function repairRemovals(tracker: Tracker): void {
   const removals = repairTimers<JobTemplate>(tracker, REMOVAL);
-  tracker.connection.timers.on(REMOVAL.prefix, async (id, view) => {
+  tracker.connection.timers.on(REMOVAL.prefix, removals, async (id, view) => {
     const { value, record, now } = removals.viewOf(view);
     const job = value && jobIn(newJobOf(value));
     // One search can miss a job that is being retried.

@@ -177,6 +177,14 @@ export class RedisStateStore implements QueryingStateStore {
     return { now: timeOf(latest), records, nextDueAt: times.length === 0 ? null : Math.min(...times) };
   }
 
+  async postpone(kind: string, records: readonly StateRecord[], inMs: number): Promise<void> {
+    const shares = mapValues(
+      byShard([...records], ({ name }) => shardOf(name)),
+      (own) => [inMs, ...own.flatMap(({ name, version }) => [fieldOf(kind, name), version])],
+    );
+    await this.#shards.on('postpone', shares);
+  }
+
   /** Expired records stay in the index until a worker runs, so it may take several pages. */
   async readDue(kind: string, limit: number): Promise<StateSnapshot<StateRecord>> {
     const records: StateRecord[] = [];

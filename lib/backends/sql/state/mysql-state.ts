@@ -1,4 +1,4 @@
-import { UnserializableJobException } from '../../../contract/index.js';
+import { type StateRecord, UnserializableJobException } from '../../../contract/index.js';
 import type { Packing } from '../dialects/mysql-server.js';
 import type { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
@@ -72,6 +72,20 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
       await all(session, this.sql.findDue, { kind, limit }),
       (row, found) => isUnchanged(row, found) && hasPassed(row, 'due_at'),
       (given) => run(session, this.sql.lease, { given, leaseMs }),
+    );
+  }
+
+  async postpone(
+    session: SqlSession,
+    kind: string,
+    records: readonly StateRecord[],
+    inMs: number,
+  ): Promise<void> {
+    await this.#changeFree(
+      session,
+      records.map(({ name, version }) => ({ kind, name, version })),
+      (row, found) => versionOf(row) === versionOf(found),
+      (given) => run(session, this.sql.lease, { given, leaseMs: inMs }),
     );
   }
 

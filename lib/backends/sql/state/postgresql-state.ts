@@ -1,3 +1,4 @@
+import type { StateRecord } from '../../../contract/index.js';
 import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import { all, first, listsOf, run, type Statement, type Values } from '../dialects/statement.js';
 import { withoutLongWaits } from '../executor/pg.driver.js';
@@ -62,6 +63,16 @@ export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>>
 
   async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {
     return Number((await first(session, this.sql.insert, listsOf(writes)))?.['now']);
+  }
+
+  async postpone(
+    session: SqlSession,
+    kind: string,
+    records: readonly StateRecord[],
+    inMs: number,
+  ): Promise<void> {
+    const given = JSON.stringify(records.map(({ name, version }) => [name, version]));
+    await run(session, this.sql.postpone, { kind, given, inMs });
   }
 
   trim(session: SqlSession, end: GroupEnd): Promise<number> {

@@ -193,6 +193,10 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     });
   }
 
+  postpone(kind: string, records: readonly StateRecord[], inMs: number): Promise<void> {
+    return this.#run((session, dialect) => dialect.postpone(session, kind, records, inMs));
+  }
+
   readDue(kind: string, limit: number): Promise<StateSnapshot<StateRecord>> {
     return this.#run(async (session, dialect) =>
       snapshotOf(session, dialect, await all(session, dialect.sql.findDue, { kind, limit })),

@@ -1,3 +1,4 @@
+import type { StateRecord } from '../../../contract/index.js';
 import { first, run, type Statement } from '../dialects/statement.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import {
@@ -29,6 +30,16 @@ export class SqliteState extends StateDialect<StateStatements<'sqlite'>> {
     const now = await this.now(session);
     await run(session, this.sql.insert, { now, given: JSON.stringify(writes) });
     return now;
+  }
+
+  async postpone(
+    session: SqlSession,
+    kind: string,
+    records: readonly StateRecord[],
+    inMs: number,
+  ): Promise<void> {
+    const given = JSON.stringify(records.map(({ name, version }) => [name, version]));
+    await run(session, this.sql.postpone, { kind, given, inMs });
   }
 
   trim(session: SqlSession, end: GroupEnd): Promise<number> {

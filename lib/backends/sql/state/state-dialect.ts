@@ -99,6 +99,14 @@ export abstract class StateDialect<Name extends string = never> {
   /** Deletes records from the end of a group, and returns their number. */
   abstract trim(session: SqlSession, end: GroupEnd): Promise<number>;
 
+  /** Moves the due time of the records that still have their versions. It skips locked rows. */
+  abstract postpone(
+    session: SqlSession,
+    kind: string,
+    records: readonly StateRecord[],
+    inMs: number,
+  ): Promise<void>;
+
   /** Writes nothing unless a record has expired. */
   abstract removeExpired(session: SqlSession, limit: number): Promise<number>;
 

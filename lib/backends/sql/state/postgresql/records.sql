@@ -130,6 +130,21 @@ union all
 -- The counts put these writes before `stored`, which runs after the main query.
 select null, null, null, kinetis_now() where (select count(*) from created) /*if removing: + (select count(*) from gone) */ >= 0;
 
+-- name: postpone
+-- Moves the due time of the records that still have their versions. given: a JSON list of [name, version].
+-- It skips locked rows. The limit forces one index lookup for each record.
+update kinetis_queue_state_records
+set due_at = kinetis_now() + :inMs::bigint
+where ctid = any (array(
+  select found.ctid from json_array_elements(:given::text::json) as given (entry)
+  cross join lateral (
+    select ctid from kinetis_queue_state_records
+    where kind = :kind and name = given.entry ->> 0 and version = given.entry ->> 1
+    limit 1
+    for update skip locked
+  ) as found
+));
+
 -- name: lease
 -- Leases the records of a kind that became due first, and skips locked rows. Result: those records, in any order.
 -- The limit is a subquery, which keeps the planner from sorting all due rows when it estimates that they are few.

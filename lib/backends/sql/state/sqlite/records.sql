@@ -58,6 +58,16 @@ where rowid in (
 )
 returning name, version, value, updated_at, kinetis_now() as now;
 
+-- name: postpone
+-- Moves the due time of the records that still have their versions. given: a JSON list of [name, version].
+update kinetis_queue_state_records
+set due_at = kinetis_now() + :inMs
+where rowid in (
+  select records.rowid from json_each(:given) as given
+  cross join kinetis_queue_state_records as records
+    on kind = :kind and name = given.value ->> 0 and version = given.value ->> 1
+);
+
 -- name: trim
 -- Deletes a batch of records from the end of a group, back to a position and a name.
 delete from kinetis_queue_state_records
