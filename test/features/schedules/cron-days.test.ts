@@ -96,7 +96,7 @@ test(
         );
         expect(advised, pattern).toEqual(differs ? [theirs.value, ours.value] : []);
       }),
-      { numRuns: Number(process.env.N ?? 300) },
+      { numRuns: 300 },
     );
   },
 );
