@@ -36,7 +36,11 @@ async function fire({ timers = 40, apartMs = 50, workers = 1, pollMs = 0 }) {
       if (pollMs > 0) await sleep(pollMs);
       return call();
     });
-    fixture.connection.timers.on(prefix, async (id, { now }) => void delays.push(now - times[Number(id)]));
+    fixture.connection.timers.on(
+      prefix,
+      records,
+      async (id, { now }) => void delays.push(now - times[Number(id)]),
+    );
     fixture.start();
   }
   while (delays.length < timers) await passInSteps(0.1);
@@ -62,7 +66,7 @@ it('does not pause in a backlog of due timers', async () => {
 it('keeps a single worker on time for a timer that was often postponed, as a debounce is', async () => {
   const { site, records } = await openTimers();
   const fired = new Promise<number>((resolve) =>
-    site.main.connection.timers.on(prefix, async (_, { now }) => resolve(now)),
+    site.main.connection.timers.on(prefix, records, async (_, { now }) => resolve(now)),
   );
   let dueAt = Date.now() + 800;
   await records.update('a', () => dueAt);
@@ -79,7 +83,7 @@ it('does not pause beyond the next due time of a timer that repeats', async () =
   const { site, records } = await openTimers();
   const fixture = site.process((name, call) => (name === 'state.claimDue' ? sleep(40).then(call) : call()));
   const firedAt: number[] = [];
-  fixture.connection.timers.on(prefix, async (id, { now }) => {
+  fixture.connection.timers.on(prefix, records, async (id, { now }) => {
     firedAt.push(now);
     await records.update(id, () => now + 100);
     return now + 100;
