@@ -60,7 +60,7 @@ export const featureMutants: SourceMutants = {
     alsoCaughtBy: { simulation: 'schedule-stranded' },
   },
   'a schedule keeps only one timing in a rolling deploy': {
-    patches: [code('features/schedules/schedule-record', '(isShared && each', '(false && each')],
+    patches: [code('features/schedules/schedule-record', 'isShared && each', 'false && each')],
     caughtBy: caughtBy(
       'schedules/firing',
       'survive a rolling deploy, in which old and new code each fire what they declare',
