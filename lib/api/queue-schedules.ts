@@ -5,6 +5,7 @@ import {
   blockerOf,
   droppedIn,
   GROUP,
+  isReplaceable,
   isRetired,
   jobOf,
   missedInPause,
@@ -124,7 +125,7 @@ export class QueueSchedules {
 
   /**
    * Creates or replaces a run-time schedule. A paused schedule stays paused. An unchanged timing keeps its next due
-   * time, so it is safe to call this at every boot. A changed timing starts now.
+   * time, so it is safe to call this at every boot. A changed timing starts now, and so does a schedule that had ended.
    */
   async upsert<Use extends Usage = 'call'>(
     name: string,
@@ -139,7 +140,7 @@ export class QueueSchedules {
           `${call}: the schedule "${name}" is declared in code. Use another name, or delete the declaration and call remove().`,
         );
       }
-      return withPlan(state, plan, template, now);
+      return withPlan(name, state, plan, template, now);
     });
     this.#connection.timers.expect();
     return this.#withRuns(name, view);
@@ -179,7 +180,8 @@ export class QueueSchedules {
   async remove(name: string): Promise<boolean> {
     parseArgument('remove(): name', SCHEDULE_NAME, name);
     const { records, declared } = this.#scheduler;
-    if (declared.has(name)) {
+    // A declaration does not replace every unreadable record, so that must be removable.
+    if (declared.has(name) && isReplaceable(await records.read(name))) {
       throw new InvalidQueueArgumentException(
         `remove(): the schedule "${name}" is declared in code. Call pause(), or delete it from provideSchedules().`,
       );
