@@ -118,7 +118,7 @@ export class Records<Value> {
 
   async read(id: string, last?: RecordView<Value>): Promise<RecordView<Value>> {
     const view = await this.client.read(this.kind, this.nameOf(id), last?.record ?? undefined);
-    return last?.record === view.record ? { ...last, now: view.now } : this.#readable(view);
+    return last?.record === view.record ? { ...last, now: view.now } : this.readableViewOf(view);
   }
 
   /** Reads by an id that may come from a URL. One that no job or batch can have could fail other reads of its request. */
@@ -138,7 +138,7 @@ export class Records<Value> {
             return putOf(uniqueText(), written.text, storage);
           });
     const encode = (current: StateView): Awaitable<StateChange> => {
-      const view = this.#readable(current);
+      const view = this.readableViewOf(current);
       return andThen(change(view.value, view), (changed): Awaitable<StateChange> => {
         if (!(changed instanceof WithEffects)) return changed === undefined ? undefined : putFor(changed);
         const completion = async () => {
@@ -237,7 +237,9 @@ export class Records<Value> {
   /** Replaces a matching JSON record with a tombstone. It reads as absent, but a late write that creates the record conflicts with it. */
   async leaveTombstone(id: string, matches: (value: Value | null) => boolean, inMs: number): Promise<void> {
     await this.client.update(this.kind, this.nameOf(id), (view) =>
-      matches(this.#readable(view).value) ? putOf(uniqueText(), TOMBSTONE, { expires: { inMs } }) : undefined,
+      matches(this.readableViewOf(view).value)
+        ? putOf(uniqueText(), TOMBSTONE, { expires: { inMs } })
+        : undefined,
     );
   }
 
@@ -288,7 +290,8 @@ export class Records<Value> {
     return { now, record, value: record && this.#parse(record.value) };
   }
 
-  #readable(current: StateView): RecordView<Value> {
+  /** Like `viewOf()`, but throws for an unreadable record that is kept. */
+  readableViewOf(current: StateView): RecordView<Value> {
     const view = this.viewOf(current);
     if (view.record && this.#isKeptUnreadable(view)) throw new UnreadableRecord(this.kind, view.record.name);
     return view;

@@ -31,14 +31,7 @@ import {
   trackingRemovals,
   waitingRecord,
 } from '../tracking/index.js';
-import {
-  memberBatchIdOf,
-  isTrackedByUser,
-  type KeyRecord,
-  type NextJob,
-  queueAndHashOf,
-  type SentJob,
-} from './key-record.js';
+import { isTrackedByUser, type KeyRecord, type NextJob, queueAndHashOf, type SentJob } from './key-record.js';
 import {
   type Contenders,
   type Holder,
@@ -56,6 +49,10 @@ type KeyedBackend = BrowsingBackend & Required<Pick<BrowsingBackend, 'findByKey'
 
 export function holderOf({ id, class: name, track }: JobBody): Holder {
   return { id, name, isTracked: isTrackedByUser(track), status: null, runAt: null };
+}
+
+export function memberBatchIdOf(job: Pick<JobBody, 'batch'> | null | undefined): string | undefined {
+  return job?.batch?.index === undefined ? undefined : job.batch.id;
 }
 
 /** Returns when a job that a worker has returned to its queue with a delay is due, or 0 for any other job. */

@@ -522,10 +522,6 @@ function sentJobOf(state: KeyRecord | null, id: string): SentJob | undefined {
   return state?.sent.find((job) => job.id === id);
 }
 
-export function memberBatchIdOf(job: Pick<JobBody, 'batch'> | null | undefined): string | undefined {
-  return job?.batch?.index === undefined ? undefined : job.batch.id;
-}
-
 /** The groups in which the keys of a queue are listed: with a `next` job, with only `sent` jobs, or by their last job's end. */
 export function keyGroupOf(queue: string, stage: 'waiting' | 'sent' | FinishedJobState): string {
   return `keys:${stage}:${queue}`;

@@ -86,7 +86,7 @@ export class KeyTransaction implements Reader {
 
   /** Reads while the caller waits in its transaction, whose statements go one at a time. */
   readonly read: Read = async (records, id) =>
-    records.viewOf(await this.#reads.of(records.kind).add(records.nameOf(id)));
+    records.readableViewOf(await this.#reads.of(records.kind).add(records.nameOf(id)));
 
   async readKey(key: string): Promise<KeyWithIntents> {
     const { intents, nextJobs } = this.#parts;

@@ -1,6 +1,6 @@
 import type { MikroORM } from '@mikro-orm/core';
 import { describe, expect, it } from 'vitest';
-import type { PushOptions } from '../../../lib/queue/index.js';
+import { hashUniqueKey, type PushOptions } from '../../../lib/queue/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { FeatureFixture, firedBy } from '../../support/feature-fixture.js';
 import { isTested } from '../../support/servers.js';
@@ -52,6 +52,19 @@ function cases(openMigrated: () => Promise<MikroORM>): void {
     await push('v2', REPLACE);
     await firedBy(fixture.connection);
     expect([await runAll(), (await queue.job(id).status())?.state]).toEqual([['v2'], 'cancelled']);
+  });
+
+  it('rejects a push whose key has an unreadable record, which may hold a job', async () => {
+    const { em, fixture, queue, push } = await open();
+    const name = `kinetis:key:default:${hashUniqueKey('k')}`;
+    const write = { kind: fixture.connection.timers.kind, name, ifVersion: null };
+    await fixture.connection.state('').store.write([{ ...write, put: { version: 'new', value: '{"v":9}' } }]);
+    await em.transactional((transaction) =>
+      expect(push('a', { uniqueKey: 'k', transaction })).rejects.toMatchObject({
+        code: 'QUEUE_SERVER_REFUSED',
+      }),
+    );
+    expect(await queue.size()).toBe(0);
   });
 
   it("joins the transaction's own job, and follows a cancelled one that still runs", async () => {

@@ -2,7 +2,7 @@ import { Test } from '@nestjs/testing';
 import { KinetisQueueModule, Queue } from '@kinetis/nestjs-queue';
 import { sql } from '@kinetis/nestjs-queue/sql';
 import { drain } from '@kinetis/nestjs-queue/testing';
-import pg from 'pg';
+import { Client } from 'pg';
 import { expect, it, onTestFinished } from 'vitest';
 import { MailModule } from '../src/mail/mail.module.js';
 import { SendWelcomeEmail } from '../src/mail/send-welcome-email.job.js';
@@ -19,7 +19,7 @@ it('sends one email, and none after a rollback', { timeout: 120_000 }, async () 
   const queue = app.get(Queue);
   await queue.size('mail'); // waits until the queue has checked its database
 
-  const transaction = new pg.Client(url);
+  const transaction = new Client(url);
   await transaction.connect();
   onTestFinished(() => transaction.end());
   for (const end of ['rollback', 'commit', 'commit']) {
