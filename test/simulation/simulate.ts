@@ -200,6 +200,10 @@ class Simulation {
     if (keys.size > 0) await this.#recover();
   }
 
+  async #isDeletingSteps() {
+    return (await this.#servers.storedRecords()).some(({ value }) => value.includes('"forgotten":'));
+  }
+
   /** The records of a job go with its history. Those that a fault has left behind expire later. */
   async #expire() {
     const { ledger } = this;
@@ -228,6 +232,9 @@ class Simulation {
         await moveTo(HOST, ms + 1);
         this.#cluster.startWorkers(1);
         await sleep(4_000 + 200 * (ledger.settings.workerLagMs ?? 0));
+        // The steps of a deep tree take longer to delete, and killing the worker meanwhile would be a fault.
+        for (let seconds = 0; seconds < 60 && (await this.#isDeletingSteps()); seconds += 1)
+          await sleep(1_000);
         if (ledger.isCalm && clock.now < DAY_MS) await auditRetention(ledger, this.#observer.client);
       }
       // The worker that has just started states its limits, and reports itself.
