@@ -26,9 +26,15 @@ export function* keysHaveOneOwner(ledger: Ledger) {
             (job.tags.has('gains-steps') &&
               (job.key ? job.tags.has('kill') && !isTracked(job.plan) : ledger.isDisturbed(job)))
           : !job.key && (isRetried(job) || isRetried(other));
+      // Exception: as in BullMQ, `obliterate()` frees the id of an active job, whose processor continues.
+      const isObliterated =
+        other !== job &&
+        other.isBullMq &&
+        ledger.had(other, /^removeAll/, earlier.deliveredAt, job.push.endedAt);
       if (
         earlier.endedAt > at &&
         !mayOverlap &&
+        !isObliterated &&
         !ledger.mayBeUnrecognized(other) &&
         !ledger.isAbandoned(earlier, at)
       )
