@@ -334,6 +334,7 @@ export class QueueWorker {
       waiting,
       features,
       signal: this.#stopping.signal,
+      noteArrivals: (items) => this.#alone.noteArrivals(items),
       start: (item, reservedAt, onFree) => {
         if (item instanceof QueuedJob) {
           const delivery = this.#receive(item, reservedAt, onFree);

@@ -2,6 +2,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { sleep } from '../../lib/internal/time.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
+import { FeatureFixture, memoryServers } from '../support/feature-fixture.js';
 import { passInSteps, useVirtualTime } from '../support/time.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
@@ -87,6 +88,33 @@ test('a job near its limit waits for short neighbours, and later jobs wait for i
   expect(running()).toEqual(['at risk']);
   await end('at risk');
   expect(running()).toEqual(['later']);
+});
+
+test.each([
+  ['before it, and waits for its status', ['at risk', 'new'], true],
+  ['after it, and waits for its status', ['new', 'at risk'], true],
+  ['after it', ['new', 'at risk'], false],
+])('a new job does not start if a job near its limit is in the same poll %s', async (_, labels, track) => {
+  const { jobs } = await memoryServers();
+  const { state } = await memoryServers();
+  const intercept = (name, send) => (name.startsWith('state.') ? sleep(10).then(send) : send());
+  const fixture = new FeatureFixture({ jobs, state }, { intercept });
+  onTestFinished(() => fixture.stop());
+  const store = jobs.store.bind(jobs);
+  for (const label of labels) {
+    const attempts = label === 'new' ? 0 : 3;
+    jobs.store = (stored) => store(stored.map((job) => ({ ...job, header: { ...job.header, attempts } })));
+    await fixture.push(label, { maxAttempts: 1, track: track && label !== 'new' });
+  }
+  const events: string[] = [];
+  fixture.handler = async (_delivery, { label }) => {
+    events.push(`${label} starts`);
+    await sleep(100);
+    events.push(`${label} ends`);
+  };
+  fixture.start({ concurrency: 5 });
+  await waitFor('both jobs', async () => (await passInSteps(0.2, 5), events.length === 4));
+  expect(events).toEqual(['at risk starts', 'at risk ends', 'new starts', 'new ends']);
 });
 
 test('a neighbour that runs for hours stops neither the other jobs nor, in the end, the job near its limit', async () => {

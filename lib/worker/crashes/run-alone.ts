@@ -4,12 +4,19 @@
 // - A job is *at risk* if it is near that limit. It runs as the only job of its process.
 // - A job is a *suspect* if it was delivered so often that it may have caused the crashes of a job at risk. With a high
 //   `maxAttempts`, it need not be at risk itself. It never starts next to a job that is.
+// - Any other job may be a new culprit. If it arrives together with a job at risk, it lets that job take its turn first.
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
-import type { Capabilities } from '../../contract/index.js';
+import { type Capabilities, QueuedJob } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
-import { type Feature, type HeldDelivery, startMarginMs, type Verdict } from '../../queue/index.js';
+import {
+  type Feature,
+  type HeldDelivery,
+  type ReserveResult,
+  startMarginMs,
+  type Verdict,
+} from '../../queue/index.js';
 import { requeue } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { WaitingArea } from '../fetch/waiting-area.js';
@@ -26,6 +33,8 @@ const POLLS = { waitMs: 100, checkMs: 2 };
  * the next. The first suspects of a process therefore start after a random pause.
  */
 const JITTER = { longestMs: 500, suspects: 20 };
+/** How long other jobs wait for a job at risk to read its records, which an outage of the state store can delay. */
+const LONGEST_YIELD_MS = 1_000;
 const MAX_REMEMBERED_JOBS = 10_000;
 
 const MUST_RUN_ALONE = 'The job is near its crash limit, and waits for a worker in which it can run alone.';
@@ -33,7 +42,7 @@ const OTHER_RUNS_ALONE = 'Another job is near its crash limit, and must run alon
 
 /** What running alone needs of a worker. */
 interface Worker {
-  readonly options: { readonly crashAllowance: number };
+  readonly options: { readonly crashAllowance: number; readonly maxAttempts: number };
   readonly capabilities: Capabilities;
   readonly log: WorkerLog;
   inSlots(): readonly Delivery[];
@@ -63,6 +72,8 @@ class SharedProcess {
   /** Since when each requeued job waits for its turn, by id and attempt. */
   readonly waitingSince = new Map<string, number>();
   turn: Turn | null = null;
+  /** A job has arrived that seems to be at risk, and it may not have asked for its turn yet. */
+  expectsJobAtRisk = false;
   pausesLeft = JITTER.suspects;
 }
 
@@ -98,15 +109,26 @@ export class RunAlone implements Feature {
     for (const delivery of this.#worker.inSlots()) this.slotFreed(delivery);
   }
 
+  /** Call before the first of these jobs starts. */
+  noteArrivals(items: readonly ReserveResult[]): void {
+    for (const item of items)
+      if (item instanceof QueuedJob && this.#seemsAtRisk(item)) this.#process.expectsJobAtRisk = true;
+  }
+
   /** It comes after tracking and steps, which correct the attempts. */
   beforeRun(held: HeldDelivery): Promise<Verdict | undefined> | undefined {
     const delivery = held as Delivery;
-    const { turn, workers } = this.#process;
-    if (turn === null && this.#attemptOf(delivery) <= this.#crashesUntilRisk) return undefined;
+    const { turn, workers, expectsJobAtRisk } = this.#process;
+    if (turn === null && !expectsJobAtRisk && this.#attemptOf(delivery) <= this.#crashesUntilRisk)
+      return undefined;
     if (!workers.has(this) || !this.#worker.capabilities.freeDeferral) return undefined;
     if (turn !== null) return this.#makeRoom(delivery, turn);
     if (this.#isAtRisk(delivery)) return this.#takeTurn(delivery);
-    return this.#isSuspect(delivery) ? this.#admitSuspect(delivery) : undefined;
+    if (this.#isSuspect(delivery)) return this.#admitSuspect(delivery);
+    // Two jobs that only seem to be at risk must not wait for each other.
+    return expectsJobAtRisk && !this.#seemsAtRisk(delivery.job)
+      ? this.#yieldToJobAtRisk(delivery)
+      : undefined;
   }
 
   /** Where jobs throw, a suspect is probably a plain retry, whose backoff should be exact. */
@@ -154,6 +176,29 @@ export class RunAlone implements Feature {
     if (this.#process.turn !== null) return this.#makeRoom(delivery, this.#process.turn);
     if (!this.#holdsJobAtRisk(({ state }) => state !== 'settled' && state !== 'abandoned')) return undefined;
     return this.#requeue(delivery, OTHER_RUNS_ALONE);
+  }
+
+  /**
+   * A job at risk may be later in the same poll, or may still be claiming its status. If this job crashed the process meanwhile,
+   * both leases would expire together, and the next poll would repeat that with the last attempt of the job at risk.
+   */
+  async #yieldToJobAtRisk(delivery: Delivery): Promise<Verdict | undefined> {
+    const deadline =
+      performance.now() + Math.min(LONGEST_YIELD_MS, startMarginMs(this.#features, delivery) / 3);
+    const isDeciding = ({ slot, hasStarted, state }: Delivery): boolean =>
+      slot >= 0 && !hasStarted && state !== 'settled';
+    const wait = async (): Promise<void> => {
+      await nextEventLoopTurn();
+      while (
+        this.#process.turn === null &&
+        this.#seemingAtRisk().some(isDeciding) &&
+        performance.now() < deadline
+      )
+        await sleep(POLLS.checkMs);
+    };
+    await beforeStart(delivery, wait());
+    this.#process.expectsJobAtRisk = this.#seemingAtRisk().some(({ hasStarted }) => !hasStarted);
+    return this.#process.turn === null ? undefined : this.#makeRoom(delivery, this.#process.turn);
   }
 
   async #takeTurn(delivery: Delivery): Promise<Verdict | undefined> {
@@ -232,6 +277,20 @@ export class RunAlone implements Feature {
         (each) => matches(each) && worker.#isAtRisk(each),
       ),
     );
+  }
+
+  #seemingAtRisk(): Delivery[] {
+    return this.#workers.flatMap((worker) =>
+      [...worker.#worker.inSlots(), ...worker.#worker.unstarted()].filter(({ job }) =>
+        worker.#seemsAtRisk(job),
+      ),
+    );
+  }
+
+  /** What the message alone says. The job's status and steps can correct that. */
+  #seemsAtRisk({ attempts, crashes = 0, maxAttempts }: QueuedJob): boolean {
+    const regularAttempts = Math.max(maxAttempts ?? this.#worker.options.maxAttempts, 1);
+    return attempts + crashes - regularAttempts >= this.#crashesUntilRisk;
   }
 
   #attemptOf({ job }: Delivery): number {

@@ -23,6 +23,8 @@ export interface FetchContext {
   readonly pace: PostponementPace;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
+  /** Call with all the jobs that have arrived together, before the first of them starts. */
+  noteArrivals(items: readonly ReserveResult[]): void;
   /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
   start(item: ReserveResult, reservedAt: number, onFree?: () => void): void;
 }
@@ -134,6 +136,7 @@ export class Source {
   /** A job releases its permit when it frees its slot. `onFree` is for jobs without permits. */
   start({ items, requestedAt }: PollResult, onFree?: () => void): void {
     const free = this.needsPermits ? (): void => this.#release(1, 'finished') : onFree;
+    this.#context.noteArrivals(items);
     for (const item of items) this.#context.start(item, requestedAt, free);
   }
 
