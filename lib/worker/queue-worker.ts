@@ -114,6 +114,7 @@ export class QueueWorker {
       capabilities: backend.capabilities,
       inSlots: () => this.#slots.all(),
       unstarted,
+      requeue: this.#requeueUnstarted,
       fetching: () => this.#fetchLoop,
     });
     const reporter = new Reporter(dependencies, options.name, log);
@@ -340,8 +341,7 @@ export class QueueWorker {
           const delivery = this.#receive(item, reservedAt, onFree);
           const mayGather = limits.remaining > 0 && !this.#isEndingEarly;
           if (mayGather && this.#chunks.add(delivery)) return limits.take();
-          waiting.add(delivery);
-          return this.#alone.keepFromSuspects(delivery, waiting);
+          return this.#alone.keepFromSuspects(delivery) ? undefined : waiting.add(delivery);
         }
         limits.take();
         onFree?.();

@@ -90,22 +90,44 @@ test('a job near its limit waits for short neighbours, and later jobs wait for i
   expect(running()).toEqual(['later']);
 });
 
+/** A process whose state store needs `ms` for each request. `push()` stores a job that has already had some attempts. */
+async function withSlowStatuses(ms: number) {
+  const [{ jobs }, { state }] = [await memoryServers(), await memoryServers()];
+  const intercept = (name, send) => (name.startsWith('state.') ? sleep(ms).then(send) : send());
+  const fixture = new FeatureFixture({ jobs, state }, { intercept });
+  onTestFinished(() => fixture.stop());
+  const store = jobs.store.bind(jobs);
+  const push = (label: string, attempts: number, options = {}) => {
+    jobs.store = (stored) => store(stored.map((job) => ({ ...job, header: { ...job.header, attempts } })));
+    return fixture.push(label, { maxAttempts: 1, ...options });
+  };
+  return { fixture, jobs, push };
+}
+
+test('a job near its limit leaves a process with a possible culprit without waiting for its status', async () => {
+  const { fixture, jobs, push } = await withSlowStatuses(500);
+  const [started, culprit] = [[] as string[], deferred()];
+  fixture.handler = (_, { label }) => (started.push(label), culprit.promise);
+  await push('culprit', 4, { maxAttempts: 10 });
+  await push('at risk', 3, { track: true, delaySeconds: 3 });
+  fixture.start({ concurrency: 5 });
+  let heldMs = 0;
+  for (let ms = 0; ms < 8_000; ms += 50) {
+    await sleep(50);
+    if ((await jobs.count('default')).reserved > 1) heldMs += 50;
+  }
+  expect({ started, heldMs }).toEqual({ started: ['culprit'], heldMs: 0 });
+  culprit.resolve();
+  await waitFor('its turn', async () => (await passInSteps(1, 50), started.includes('at risk')));
+});
+
 test.each([
   ['before it, and waits for its status', ['at risk', 'new'], true],
   ['after it, and waits for its status', ['new', 'at risk'], true],
   ['after it', ['new', 'at risk'], false],
 ])('a new job does not start if a job near its limit is in the same poll %s', async (_, labels, track) => {
-  const { jobs } = await memoryServers();
-  const { state } = await memoryServers();
-  const intercept = (name, send) => (name.startsWith('state.') ? sleep(10).then(send) : send());
-  const fixture = new FeatureFixture({ jobs, state }, { intercept });
-  onTestFinished(() => fixture.stop());
-  const store = jobs.store.bind(jobs);
-  for (const label of labels) {
-    const attempts = label === 'new' ? 0 : 3;
-    jobs.store = (stored) => store(stored.map((job) => ({ ...job, header: { ...job.header, attempts } })));
-    await fixture.push(label, { maxAttempts: 1, track: track && label !== 'new' });
-  }
+  const { fixture, push } = await withSlowStatuses(10);
+  for (const label of labels) await push(label, label === 'new' ? 0 : 3, { track: track && label !== 'new' });
   const events: string[] = [];
   fixture.handler = async (_delivery, { label }) => {
     events.push(`${label} starts`);

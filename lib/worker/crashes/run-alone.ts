@@ -17,12 +17,18 @@ import {
   startMarginMs,
   type Verdict,
 } from '../../queue/index.js';
-import { requeue } from '../delivery/verdict.js';
+import { requeue, type RequeueOptions } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
-import type { WaitingArea } from '../fetch/waiting-area.js';
 import type { WorkerLog } from '../report/log.js';
 import { attemptWithCrashes, usedAllowance } from './crash-limit.js';
-import { crashesUntilRisk, longestDrainMs, type Neighbour, requeueDelaySeconds, turnOf } from './turns.js';
+import {
+  crashesUntilRisk,
+  LONGEST_WAIT_MS,
+  longestDrainMs,
+  type Neighbour,
+  requeueDelaySeconds,
+  turnOf,
+} from './turns.js';
 
 /** A job may run for hours, or wait for another job. After this long, only suspects are kept out of its process. */
 const LONGEST_ALONE_MS = 60_000;
@@ -47,6 +53,8 @@ interface Worker {
   readonly log: WorkerLog;
   inSlots(): readonly Delivery[];
   unstarted(): readonly Delivery[];
+  /** For a job that has no slot. Never rejects. */
+  requeue(delivery: Delivery, reason: string, how: RequeueOptions): Promise<void>;
   /** Null unless the worker runs its fetch loop. */
   fetching(): Fetching | null;
 }
@@ -136,15 +144,17 @@ export class RunAlone implements Feature {
     if (action === 'retry') this.#process.pausesLeft = 0;
   }
 
-  /** A job at risk must not wait for a slot or a child while a suspect runs. */
-  keepFromSuspects(delivery: Delivery, waiting: WaitingArea): void {
-    if (delivery.slot >= 0 || !this.#isAtRisk(delivery)) return;
-    if (!this.#neighbours().some(({ isSuspect }) => isSuspect)) return;
-    void waiting.requeue(
-      MUST_RUN_ALONE,
-      (each) => each === delivery,
-      requeueDelaySeconds(this.#waitedMs(delivery)),
-    );
+  /**
+   * Requeues a job at risk that arrives while a suspect runs, and returns whether it has. If the job first waited for a slot or
+   * read its records, the suspect could crash the process meanwhile, and would do so again when both leases have expired.
+   */
+  keepFromSuspects(delivery: Delivery): boolean {
+    if (!this.#isAtRisk(delivery) || !this.#neighbours().some(({ isSuspect }) => isSuspect)) return false;
+    const waitedMs = this.#waitedMs(delivery);
+    if (waitedMs >= LONGEST_WAIT_MS) return false;
+    const how = { delaySeconds: requeueDelaySeconds(waitedMs), refundsStart: true } as const;
+    void this.#worker.requeue(delivery, MUST_RUN_ALONE, how);
+    return true;
   }
 
   slotFreed(delivery: Delivery): void {

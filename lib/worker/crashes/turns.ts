@@ -5,7 +5,7 @@ const DRAIN_MS = { least: 5_000, most: 30_000 };
 /** A process that has survived this long is probably not in a run of bad jobs. */
 const CALM_MS = 10_000;
 /** A job stops waiting for an empty process after this long, because long jobs may never leave one empty. */
-const LONGEST_WAIT_MS = 300_000;
+export const LONGEST_WAIT_MS = 300_000;
 const DELAY_SECONDS = { least: 1, most: 15 };
 
 /**
