@@ -316,7 +316,7 @@ export class QueueWorker {
       slots: this.#slots,
       restartFetching: () => void this.#fetchLoop?.restart(),
     });
-    const parts = { options, isolated, slots: this.#slots, chunks: this.#chunks };
+    const parts = { options, isolated, slots: this.#slots, chunks: this.#chunks, alone: this.#alone };
     const waiting: WaitingArea = new WaitingArea(
       { ...parts, backend: connection.backend },
       {
@@ -335,7 +335,6 @@ export class QueueWorker {
       waiting,
       features,
       signal: this.#stopping.signal,
-      noteArrivals: (items) => this.#alone.noteArrivals(items),
       start: (item, reservedAt, onFree) => {
         if (item instanceof QueuedJob) {
           const delivery = this.#receive(item, reservedAt, onFree);

@@ -117,7 +117,7 @@ export class RunAlone implements Feature {
     for (const delivery of this.#worker.inSlots()) this.slotFreed(delivery);
   }
 
-  /** Call before the first of these jobs starts. */
+  /** Call with the jobs that have arrived together, before the first of them starts. */
   noteArrivals(items: readonly ReserveResult[]): void {
     for (const item of items)
       if (item instanceof QueuedJob && this.#seemsAtRisk(item)) this.#process.expectsJobAtRisk = true;

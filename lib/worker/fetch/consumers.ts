@@ -329,7 +329,7 @@ export class Consumers {
     const markActive = isOnly ? undefined : (): void => void (source.activeAt = performance.now());
     return (item, arrivedAt) => {
       markActive?.();
-      this.#context.noteArrivals([item]);
+      this.#context.alone.noteArrivals([item]);
       this.#context.start(item, arrivedAt, markActive);
       if (this.#isNearLimit || this.#context.waiting.isPaused || fillsChunks(source)) this.#sources.wake();
       else if (!isOnly) this.#sources.wakeBy(arrivedAt + CHECK_MS);

@@ -2,6 +2,7 @@ import type { Consumption } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { ChunkedQueue } from '../chunks/chunked-queue.js';
 import type { Chunks } from '../chunks/chunks.js';
+import type { RunAlone } from '../crashes/run-alone.js';
 import type { PostponementPace } from '../delivery/postponement-pace.js';
 import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
@@ -17,14 +18,13 @@ export interface FetchContext {
   readonly slots: Slots;
   readonly waiting: WaitingArea;
   readonly chunks: Chunks;
+  readonly alone: RunAlone;
   /** Null if the application has no isolated job. */
   readonly isolated: IsolatedJobs | null;
   readonly limits: RunLimits;
   readonly pace: PostponementPace;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
-  /** Call with all the jobs that have arrived together, before the first of them starts. */
-  noteArrivals(items: readonly ReserveResult[]): void;
   /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
   start(item: ReserveResult, reservedAt: number, onFree?: () => void): void;
 }
@@ -136,7 +136,7 @@ export class Source {
   /** A job releases its permit when it frees its slot. `onFree` is for jobs without permits. */
   start({ items, requestedAt }: PollResult, onFree?: () => void): void {
     const free = this.needsPermits ? (): void => this.#release(1, 'finished') : onFree;
-    this.#context.noteArrivals(items);
+    this.#context.alone.noteArrivals(items);
     for (const item of items) this.#context.start(item, requestedAt, free);
   }
 
