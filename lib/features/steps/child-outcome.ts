@@ -14,7 +14,7 @@
 import * as v from 'valibot';
 import { JobCancelledException, type StoredResult, UnknownJobException } from '../../contract/index.js';
 import type { RecordType } from '../../state/index.js';
-import type { JobRecord } from '../tracking/index.js';
+import { type JobRecord, withLastError } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
 import { ENDED_MS } from './run-record.js';
 
@@ -79,7 +79,9 @@ export function hasRetryRequest({ retried, finishedAt }: ChildOutcome): boolean 
 export function outcomeIn(record: JobRecord): ChildOutcome {
   const { state, queue, isSuspended, finishedAt = 0, result, exactResult } = record;
   const error =
-    state === 'cancelled' ? CANCELLED : record.error && { ...record.error, exact: record.exactError };
+    state === 'cancelled'
+      ? { ...CANCELLED, message: withLastError(CANCELLED.message, record.error) }
+      : record.error && { ...record.error, exact: record.exactError };
   return {
     state,
     queue,

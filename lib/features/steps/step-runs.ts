@@ -11,6 +11,7 @@ import {
   type Feature,
   type HeldDelivery,
   type Phases,
+  summaryOf,
   type Verdict,
 } from '../../queue/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
@@ -258,7 +259,7 @@ async function judge(session: Session, state: StepsDelivery, given: Verdict): Pr
   try {
     verdict = await decide(session, state, given);
     const { failure, hasUndone } = session.journal;
-    if (failure && !failure.startsAfresh) session.claim.extra = { isFailing: true };
+    if (failure && !failure.startsAfresh) session.claim.extra = failing(session, verdict);
     if (verdict.action === 'park' && hasUndone) await session.noteStuckUndos();
   } catch (error) {
     verdict = await requeueAfter(session.parts, error);
@@ -268,6 +269,12 @@ async function judge(session: Session, state: StepsDelivery, given: Verdict): Pr
   session.hasFailed = verdict.action === 'fail';
   state.verdict = verdict;
   return verdict;
+}
+
+/** The status gets the error before the undos end, because a cancellation keeps the job from ever recording its failure. */
+function failing(session: Session, verdict: Verdict): Claim['extra'] {
+  const { error } = verdict.action === 'fail' ? verdict : finalVerdict(session);
+  return { isFailing: true, error: summaryOf(error, session.secrets()) };
 }
 
 /** `given` is the verdict of tracking, which discards a cancelled job. It is safe to repeat, and a redelivery does that after a crash. */

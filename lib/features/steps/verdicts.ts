@@ -91,6 +91,9 @@ async function afterFailure(
     if (isTimeout && session.hasWritten) return park(UNDO_NEXT);
     return afterUndos(session, state, error, isTimeout || cause === 'crash-limit');
   }
+  // What a handler throws because it was cancelled is not a failure, and must not show as the job's error.
+  const { reason } = session.delivery.signal;
+  if (reason instanceof JobCancelledException) return { action: 'requeue', error: reason, delaySeconds: 0 };
   await session.append({ failure: failureFrom(error, cause, session.secrets()) });
   const waiting = await waitForChildren(session, state);
   if (waiting) return waiting;
@@ -179,7 +182,10 @@ export function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdic
     : outages.requeue(error);
 }
 
-export function finalVerdict({ journal: { failure, steps }, delivery: { job } }: Session): Verdict {
+export function finalVerdict({
+  journal: { failure, steps },
+  delivery: { job },
+}: Session): Extract<Verdict, { action: 'discard' | 'fail' }> {
   if (failure === null)
     return {
       action: 'discard',

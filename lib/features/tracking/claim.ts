@@ -32,6 +32,7 @@ import {
   remembered,
   renewed,
   type RunExtra,
+  withErrorOfFailure,
 } from './job-status.js';
 import { kindOfMessage, knownFromStatus, type MessageKind } from './message-kind.js';
 
@@ -264,7 +265,8 @@ export class Claim implements RecordWatcher<StatusView> {
       if (stored?.state === 'cancelled' && isCompleted) return outcome(cancellationOverruled(stored));
       const held = this.#held(stored);
       if (held?.state !== 'cancelled') return held && outcome(held);
-      return claimReleased(held, hasStarted ? { outcome: 'cancelled', finishedAt: Date.now() } : {});
+      const end = hasStarted ? ({ outcome: 'cancelled', finishedAt: Date.now() } as const) : {};
+      return claimReleased(withErrorOfFailure(held, this.extra), end);
     };
     return ack
       ? (this.#records.end(ack, job.id, change, this.#view) as StatusView).value

@@ -45,7 +45,10 @@ export interface JobStatus<Result = unknown> {
    * type says. `result()` returns the exact value. It is undefined unless the job succeeded.
    */
   readonly result: Result | undefined;
-  /** Why the previous or last attempt failed. If the job succeeded, it says why the result could not be stored. */
+  /**
+   * Why the previous or last attempt failed, or why the job undoes its steps. A cancellation keeps it. If the job succeeded,
+   * it says why the result could not be stored.
+   */
   readonly error: { readonly name: string; readonly message: string } | null;
   readonly pushedAt: Date;
   /** When the latest attempt started. */
@@ -212,6 +215,11 @@ export function stateIn(view: StatusView): TrackedJobState | null {
 /** Whether a job has durable steps and has started. It may then be outside its queue. */
 export function hasBegunSteps(record: JobRecord | null | undefined): boolean {
   return record?.stepsSeconds !== undefined && record.startedAt !== undefined;
+}
+
+/** Adds the error of a cancelled job, if it has one, to a message about the cancellation. */
+export function withLastError(message: string, error: JobRecord['error']): string {
+  return error ? `${message} Its last error was ${error.name}: ${error.message}` : message;
 }
 
 /** Whether a job has neither run nor been retried between two reads. */

@@ -231,6 +231,11 @@ export function withExtra(outcome: JobRecord, extra: RunExtra | undefined): JobR
   return extra === undefined ? outcome : { ...outcome, ...extra };
 }
 
+/** A cancellation overrules the outcome of a run, but not the error for which the job had begun to undo its steps. */
+export function withErrorOfFailure(record: JobRecord, extra: RunExtra | undefined): JobRecord {
+  return extra?.isFailing ? { ...record, error: extra.error } : record;
+}
+
 export function succeeded(
   running: JobRecord,
   { result, exactResult, error }: Pick<JobRecord, 'result' | 'exactResult' | 'error'>,

@@ -18,6 +18,7 @@ import {
   stateIn,
   statusOf,
   type StatusView,
+  withLastError,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
@@ -68,7 +69,8 @@ export class TrackedJob<Result = unknown> {
     );
     const { name, state, error } = known(this.#statusIn(view));
     const job = `Job ${name} (${this.id})`;
-    if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
+    if (state === 'cancelled')
+      throw new JobCancelledException(withLastError(`${job} was cancelled, so it has no result.`, error));
     if (state === 'failed')
       throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
     if (error !== null) throw new UnserializableResultException(error.message);
