@@ -17,7 +17,7 @@ import {
 } from './check-package.mjs';
 import { sum } from './count-results.mjs';
 import { pack } from './package/pack.mjs';
-import { mustRun, root, run as runProgram, runNodeContained } from './run.mjs';
+import { mustRun, root, run as runProgram, runNode, runNodeContained } from './run.mjs';
 import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
 import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
@@ -188,6 +188,19 @@ function randomSeedTests(run) {
   return vitest(run, { files, tags: '!release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } });
 }
 
+/** A run this short cannot rule out slow growth. The soak then exits with code 2, which passes here. */
+async function shortSoak(backends) {
+  const soaked = ['redis', 'postgres', 'mariadb'].filter((name) => backends.includes(name));
+  if (soaked.length === 0) return null;
+  await ensureBuilt('lib');
+  const counts = [];
+  for (const backend of soaked) {
+    const { code } = await runNode(['bench/soak.mjs', '--minutes=3', '--rate=100', `--backend=${backend}`]);
+    counts.push(code === 0 || code === 2 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 });
+  }
+  return sum(counts);
+}
+
 /** A step that takes no vitest arguments. */
 const script = (step) => (run) => (run.vitestArguments.length > 0 ? null : step(run.backends));
 
@@ -219,7 +232,7 @@ export const TIERS = {
   release: {
     command: 'npm run test:release',
     summary:
-      'slow tests, the ORMs, other server and client versions, random seeds, the simulation, Node 24, mutants and the fault matrix',
+      'slow tests, the ORMs, other server and client versions, random seeds, the simulation, Node 24, a short soak, mutants and the fault matrix',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
       tiers: general(checkTiers),
@@ -243,6 +256,7 @@ export const TIERS = {
       compat: general(() => checkCompatibility(['--release'])),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),
       node24: script(checkNode24),
+      soak: script(shortSoak),
       mutants: script(runMutants),
       faults: script(runFaultMatrix),
     },

@@ -1,14 +1,18 @@
-import { REMOVAL_SECONDS } from './features.mjs';
+import { leftoversIn, REMOVAL_SECONDS } from './features.mjs';
 import { checkSlope, meanOf, trendOf } from './trend.mjs';
 
 /** The smallest size of a retained object. A heap that grows by less per job does not leak one per job. */
 const MOST_HEAP_BYTES_A_JOB = 16;
 /** Compiled code and new connections use this much in the first minutes. A real leak ends up larger. */
 const LEAST_LEAK_BYTES = 2_000_000;
-const MILLION_IN_MINUTES = 30;
+/** At the default rate, this is a million jobs in 30 minutes. */
+const LEAST_RATE_SHARE = 0.8;
+const LAST_SAMPLES = 3;
 /** How much the stored data may grow, apart from waiting jobs. This allows for some unique keys and chain steps. */
 const MOST_GROWTH_SHARE = 0.2;
 const LEAST_GROWTH = 100;
+/** The state store fills for a minute between two removals. A line through fewer of these waves would only show their phase. */
+const LEAST_SWEEP_MINUTES = 5;
 /** A schedule that skips its due times behind a backlog can be idle for this long. */
 const MOST_IDLE_SECONDS = 30;
 
@@ -19,12 +23,12 @@ export function checkSoak(run) {
   return [...checkJobs(run), ...checkGrowth(run), ...checkFeatures(run)];
 }
 
-function checkJobs({ jobs, minutes, events, left, atRest, unit, exitCode }) {
+function checkJobs({ jobs, minutes, rate, events, left, atRest, unit, exitCode }) {
   const { pushed, handled, lost, duplicates, unexpected, unknown } = jobs;
   const troubles = ['JobSettlementLost', 'JobSettlementUnknown', 'JobMalformed'].map(
     (name) => events[name] ?? 0,
   );
-  const least = Math.floor((1_000_000 / MILLION_IN_MINUTES) * minutes);
+  const least = Math.floor(LEAST_RATE_SHARE * rate * minutes * 60);
   return [
     {
       check: 'every job that was pushed was done',
@@ -37,9 +41,9 @@ function checkJobs({ jobs, minutes, events, left, atRest, unit, exitCode }) {
       found: `${duplicates} done twice`,
     },
     {
-      check: `at least a million jobs in ${MILLION_IN_MINUTES} minutes`,
+      check: 'the worker kept up with the rate',
       verdict: passes(handled >= least),
-      found: `${count(handled)} in ${round(minutes, 1)} minutes`,
+      found: `${count(handled)} in ${round(minutes, 1)} minutes, at least ${count(least)}`,
     },
     {
       check: 'every settlement was answered, and was current',
@@ -55,10 +59,10 @@ function checkJobs({ jobs, minutes, events, left, atRest, unit, exitCode }) {
   ];
 }
 
-function checkGrowth({ samples, unit }) {
+function checkGrowth({ samples, unit, connections }) {
   return [
     ...['pusher', 'worker'].map((name) => heap(name, samples)),
-    ...['pusher', 'worker'].map((name) => sockets(name, samples)),
+    ...['pusher', 'worker'].map((name) => sockets(name, samples, connections)),
     stored(samples, unit),
   ];
 }
@@ -67,7 +71,8 @@ function checkFeatures({ samples, left, scheduleIdleSeconds, isInterrupted }) {
   const settled = samples.filter(({ minute }) => minute * 60 > REMOVAL_SECONDS);
   const trend = trendOf(settled.map(({ minute, stored: { records } }) => [minute, records]));
   const span = (settled.at(-1)?.minute ?? 0) - (settled[0]?.minute ?? 0);
-  const [growth, within] = [trend.slope * span, span === 0 ? Infinity : trend.within * span];
+  const [growth, within] = [trend.slope * span, span < LEAST_SWEEP_MINUTES ? Infinity : trend.within * span];
+  const leftovers = leftoversIn(left.kinds);
   return [
     {
       check: 'the state store does not grow',
@@ -78,9 +83,9 @@ function checkFeatures({ samples, left, scheduleIdleSeconds, isInterrupted }) {
       found: `${round(trend.mean, 0)} entries on average; ${round(growth, 0)} ± ${round(within, 0)} more at the end`,
     },
     {
-      check: 'the state store is empty after the retention',
-      verdict: isInterrupted && left.records > 0 ? 'cannot tell' : passes(left.records === 0),
-      found: `${count(left.records)} entries`,
+      check: 'the state store has no records of jobs after the retention',
+      verdict: isInterrupted && leftovers.length > 0 ? 'cannot tell' : passes(leftovers.length === 0),
+      found: leftovers.map(([kind, records]) => `${count(records)} of the kind ${kind}`).join(', ') || 'none',
     },
     {
       check: 'the schedule fired until the end',
@@ -109,19 +114,20 @@ function checkHeap(trend, samples) {
   return verdict === 'fails' && isLittle ? 'cannot tell' : verdict;
 }
 
-function sockets(name, samples) {
+/**
+ * A pool opens connections on demand, closes idle ones and replaces old ones, so its size may rise at any time. Only a leak
+ * keeps a process above its limit. A single sample can also count a connection that is being closed.
+ */
+function sockets(name, samples, connections) {
   const numbers = samples.map((sample) => sample[name].sockets);
-  const check = `the sockets of the ${name} stay as many`;
-  if (numbers.length < 2 || numbers.includes(null))
+  const check = `the ${name} has no more sockets than its connections need`;
+  if (numbers.length < LAST_SAMPLES || numbers.includes(null))
     return { check, verdict: 'cannot tell', found: 'not counted' };
-  const half = Math.ceil(numbers.length / 2);
-  const [before, after] = [numbers.slice(0, half), numbers.slice(half)];
-  const range = (some) => `${Math.min(...some)} to ${Math.max(...some)}`;
-  // A pool grows and shrinks, so use the minimum, which only a leaked socket raises.
+  const atEnd = Math.min(...numbers.slice(-LAST_SAMPLES));
   return {
     check,
-    verdict: passes(Math.min(...after) <= Math.min(...before)),
-    found: `${range(before)} before half-time, ${range(after)} after it`,
+    verdict: passes(atEnd <= connections),
+    found: `${Math.min(...numbers)} to ${Math.max(...numbers)}; ${atEnd} at the end, at most ${connections}`,
   };
 }
 

@@ -1,6 +1,6 @@
-// The part of a soak that uses the state store: tracking, debounce, batches, flows, a schedule and limits.
+// The part of a soak that uses the state store: tracking, debounce, replacements, batches, flows, steps, a schedule and limits.
 import { setTimeout as pause } from 'node:timers/promises';
-import { jobOf } from './soak-job.mjs';
+import { jobOf, StepsJob } from './soak-job.mjs';
 
 export const FEATURE_QUEUE = 'soak-features';
 const RETENTION_SECONDS = 30;
@@ -35,6 +35,17 @@ export async function pushDebounced(queue, [n]) {
   return [await queue.push(jobOf(n), options)];
 }
 
+/** The first job is replaced long before it is due. */
+export async function pushReplaced(queue, [n]) {
+  const options = { ...LIMITED, uniqueKey: `replaced-${n}`, onDuplicate: 'replace' };
+  await queue.push(jobOf(n, 'uncounted'), { ...options, delaySeconds: 3_600 });
+  return [await queue.push(jobOf(n), options)];
+}
+
+export async function pushWithSteps(queue, [n]) {
+  return [await queue.push(new StepsJob(n), LIMITED)];
+}
+
 /** The first number is the callback's. One member fails, and continues the batch when it is retried as a failed job. */
 export async function pushBatch(queue, [callback, ...numbers]) {
   const members = numbers.map((n, index) => jobOf(n, index === 0 ? 'fail' : 'none'));
@@ -58,9 +69,18 @@ export async function startSchedule(schedules) {
   };
 }
 
-/** Waits until the worker has emptied the state store, or should have. */
+/**
+ * Returns the kinds that have records of jobs, with their counts. The record of the connection's stored name belongs to no
+ * job, and is kept for an hour after its last use.
+ */
+export function leftoversIn(kinds) {
+  return Object.entries(kinds).filter(([kind, records]) => records > (kind === 'stored-name' ? 1 : 0));
+}
+
+/** Waits until the worker has deleted the records of all jobs, or should have. It deletes its own record when it stops. */
 export async function stateRemoved(storage, signal) {
   const until = performance.now() + (REMOVAL_SECONDS + 10) * 1_000;
-  while ((await storage.stored()).records > 0 && performance.now() < until && !signal.aborted)
-    await pause(1_000);
+  const isRemoved = async () =>
+    leftoversIn(await storage.kinds()).every(([kind]) => kind.startsWith('deployment:'));
+  while (!(await isRemoved()) && performance.now() < until && !signal.aborted) await pause(1_000);
 }

@@ -6,8 +6,9 @@ import { runInNewContext } from 'node:vm';
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc');
 
-/** Samples the process that it is called in. */
+/** Samples the process that it is called in. Call it before the application connects, because it counts only later sockets. */
 export function processSampler() {
+  const earlierSockets = openSockets();
   const lag = monitorEventLoopDelay({ resolution: 10 });
   lag.enable();
   return () => {
@@ -16,7 +17,8 @@ export function processSampler() {
     const { heapUsed, rss } = process.memoryUsage();
     // Ignore the pause that the garbage collection just caused.
     lag.reset();
-    return { heapBytes: heapUsed, rssBytes: rss, sockets: openSockets(), lagP99Ms, lagMaxMs };
+    const sockets = earlierSockets === null ? null : openSockets() - earlierSockets;
+    return { heapBytes: heapUsed, rssBytes: rss, sockets, lagP99Ms, lagMaxMs };
   };
 }
 

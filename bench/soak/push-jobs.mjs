@@ -1,5 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { pushBatch, pushCancelled, pushDebounced, pushFlow, pushTracked } from './features.mjs';
+import {
+  pushBatch,
+  pushCancelled,
+  pushDebounced,
+  pushFlow,
+  pushReplaced,
+  pushTracked,
+  pushWithSteps,
+} from './features.mjs';
 import { jobOf } from './soak-job.mjs';
 
 const TICK_MS = 10;
@@ -28,7 +36,9 @@ const KINDS = [
   { from: 72, numbers: 1, push: pushDebounced },
   { from: 73, numbers: 5, push: pushBatch },
   { from: 78, numbers: 3, push: pushFlow },
-  { from: 81, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n)) },
+  { from: 81, numbers: 1, push: pushReplaced },
+  { from: 82, numbers: 1, push: pushWithSteps },
+  { from: 83, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n)) },
 ];
 
 async function pushOne(queue, job, options = {}) {

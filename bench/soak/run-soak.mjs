@@ -32,6 +32,7 @@ async function soakOn(storage, { name, minutes, rate, concurrency, signal }) {
   say(`${storage.version}: ${minutes} minutes at ${rate} jobs a second`);
   const tally = new Tally();
   const worker = await startWorker({ backend: storage.backend, concurrency, tally });
+  const sampleSelf = processSampler();
   const app = await NestFactory.createApplicationContext(
     moduleOver(await backendOf(storage.backend), { done: new DoneJobs(), events: new EventCounts() }),
     { logger: false },
@@ -40,7 +41,6 @@ async function soakOn(storage, { name, minutes, rate, concurrency, signal }) {
   const stopSchedule = await startSchedule(await app.resolve(QueueSchedules));
   const over = endAfter(minutes, signal);
   const startedAt = performance.now();
-  const sampleSelf = processSampler();
   const sampling = startSampling({ tally, worker, storage, minutes, sampleSelf, say, signal: over });
   const pushErrors = [];
   await pushJobs({
@@ -60,7 +60,7 @@ async function soakOn(storage, { name, minutes, rate, concurrency, signal }) {
   await worker.sample();
   const retried = await retrying.stop();
   const exitCode = await worker.stop();
-  const left = await storage.stored();
+  const left = { ...(await storage.stored()), kinds: await storage.kinds() };
   await app.close();
   for (const error of [...pushErrors, ...worker.errors].slice(0, 5))
     say(JSON.stringify(error?.message ?? error));
@@ -70,6 +70,7 @@ async function soakOn(storage, { name, minutes, rate, concurrency, signal }) {
     version: storage.version,
     unit: storage.unit,
     atRest: storage.atRest,
+    connections: storage.connections,
     rate,
     concurrency,
     minutes: pushedMinutes,

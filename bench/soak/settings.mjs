@@ -4,13 +4,13 @@ export const BACKENDS = ['redis', 'postgres', 'mariadb'];
 
 export const HELP = `Usage: npm run soak -- [options]
 
-An application pushes jobs at a steady rate, and a worker process runs them: jobs with delays, retries, deferrals, chains,
-unique keys, bulk pushes, and permanent failures that are retried. The features are on too: tracking with cancellations,
-debounce, batches, flows, a schedule and limits. Each job has a number, which is struck off when the job has run. Meanwhile
-both processes are sampled: heap after a garbage collection, resident memory, sockets and event loop lag. So is the server:
-rows or keys, and the entries of the state store. Samples from the warm-up do not count. At the end, the soak waits up to
-100 seconds for the state store to become empty. Progress goes to standard error, and the result to standard output, as
-Markdown.
+An application pushes jobs at a steady rate, and a worker process runs them: jobs with delays, retries, deferrals,
+chains, unique keys, bulk pushes, and permanent failures that are retried. The features are on too: tracking with
+cancellations, debounce, replacements, batches, flows, steps, a schedule and limits. Each job has a number, which is
+struck off when the job has run. Meanwhile both processes are sampled: heap after a garbage collection, resident memory,
+sockets and event loop lag. So is the server: rows or keys, and the entries of the state store. Samples from the warm-up
+do not count. At the end, the soak waits up to 100 seconds for the records of the jobs to be deleted. Progress goes to
+standard error, and the result to standard output, as Markdown.
 
   --minutes=N       how long jobs are pushed (30)
   --backend=NAME    ${BACKENDS.join(', ')}; may be repeated (redis, postgres)

@@ -59,6 +59,20 @@ export class SoakJob {
 Handle()(SoakJob.prototype, 'handle', Object.getOwnPropertyDescriptor(SoakJob.prototype, 'handle'));
 Job({ name: 'soak.job', queue: 'soak', maxAttempts: 3, backoff: 1, inject: [Visit, JobDelivery] })(SoakJob);
 
+/** It never waits between its steps, because a job that has waited leaves a marker for a day. */
+export class StepsJob {
+  constructor(n) {
+    this.n = n;
+  }
+
+  async handle(visit, { steps }) {
+    const n = await steps.run('first', () => this.n, { undo: () => undefined });
+    await steps.run('second', () => visit.done.done(n));
+  }
+}
+Handle()(StepsJob.prototype, 'handle', Object.getOwnPropertyDescriptor(StepsJob.prototype, 'handle'));
+Job({ name: 'soak.steps', steps: true, inject: [Visit, JobDelivery] })(StepsJob);
+
 const NOTE = 'x'.repeat(120);
 
 export function jobOf(n, behaviour = 'none') {

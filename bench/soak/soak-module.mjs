@@ -11,7 +11,7 @@ import {
   OnJobEvent,
   provideJobs,
 } from '../../dist/lib/index.js';
-import { DoneJobs, SoakJob, visitProvider } from './soak-job.mjs';
+import { DoneJobs, SoakJob, StepsJob, visitProvider } from './soak-job.mjs';
 
 const EVENTS = {
   JobSucceeded,
@@ -48,7 +48,7 @@ export function moduleOver(backend, { done, events }) {
       { provide: DoneJobs, useValue: done },
       { provide: EventCounts, useValue: events },
       visitProvider,
-      ...provideJobs(SoakJob),
+      ...provideJobs(SoakJob, StepsJob),
     ],
   };
 }

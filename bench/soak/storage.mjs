@@ -2,6 +2,7 @@
 import { FEATURE_OPTIONS } from './features.mjs';
 
 const PREFIX = 'soak';
+const POOL_SIZE = 4;
 
 const TABLE_BYTES = {
   postgres: `select pg_total_relation_size('kinetis_queue_jobs') + pg_total_relation_size('kinetis_queue_failed_jobs') as bytes`,
@@ -11,13 +12,24 @@ const TABLE_BYTES = {
 const ROWS = `select (select count(*) from kinetis_queue_jobs) as jobs, (select count(*) from kinetis_queue_failed_jobs) as failed,
   (select count(*) from kinetis_queue_state_records) as records`;
 
+const KINDS = 'select kind, count(*) as records from kinetis_queue_state_records group by kind';
+
 function sqlStorage({ query }, backend) {
   return {
+    options: { poolSize: POOL_SIZE },
+    /** The most that one process needs. PostgreSQL has one more for notifications. */
+    connections: POOL_SIZE + (backend === 'postgres' ? 1 : 0),
     unit: 'rows',
     async stored() {
       const [{ jobs, failed, records }] = await query(ROWS);
       const [{ bytes }] = await query(TABLE_BYTES[backend]);
       return { items: Number(jobs) + Number(failed), records: Number(records), bytes: Number(bytes) };
+    },
+    /** How many records of each kind the state store has. */
+    async kinds() {
+      return Object.fromEntries(
+        (await query(KINDS)).map(({ kind, records }) => [String(kind), Number(records)]),
+      );
     },
     /** What is left when every job is done. */
     atRest: 0,
@@ -37,6 +49,8 @@ return sum`;
 function redisStorage({ admin: client }) {
   return {
     options: { prefix: PREFIX },
+    // One for commands, and one for notifications.
+    connections: 2,
     unit: 'members of keys',
     async stored() {
       const own = await client.keys('*');
@@ -48,6 +62,18 @@ function redisStorage({ admin: client }) {
       const records = await members(own.filter(isState));
       const sizes = await Promise.all(own.map((key) => client.memory('USAGE', key)));
       return { items, records, bytes: sizes.reduce((sum, size) => sum + (size ?? 0), 0) };
+    },
+    // A record and its entries in the indexes all begin with its kind, and end with its name.
+    async kinds() {
+      const names = new Map();
+      for (const key of await client.keys(`${PREFIX}:state:*`)) {
+        const isHash = (await client.type(key)) === 'hash';
+        for (const member of await (isHash ? client.hkeys(key) : client.zrange(key, 0, -1))) {
+          const [kind, ...rest] = member.split('\t');
+          names.set(kind, (names.get(kind) ?? new Set()).add(rest.at(-1)));
+        }
+      }
+      return Object.fromEntries([...names].map(([kind, { size }]) => [kind, size]));
     },
     // The names of the two queues in the registry of queues.
     atRest: 2,
