@@ -114,6 +114,7 @@ export class QueueWorker {
       capabilities: backend.capabilities,
       inSlots: () => this.#slots.all(),
       unstarted,
+      requeue: this.#requeueUnstarted,
       fetching: () => this.#fetchLoop,
     });
     const reporter = new Reporter(dependencies, options.name, log);
@@ -315,7 +316,7 @@ export class QueueWorker {
       slots: this.#slots,
       restartFetching: () => void this.#fetchLoop?.restart(),
     });
-    const parts = { options, isolated, slots: this.#slots, chunks: this.#chunks };
+    const parts = { options, isolated, slots: this.#slots, chunks: this.#chunks, alone: this.#alone };
     const waiting: WaitingArea = new WaitingArea(
       { ...parts, backend: connection.backend },
       {
@@ -339,8 +340,7 @@ export class QueueWorker {
           const delivery = this.#receive(item, reservedAt, onFree);
           const mayGather = limits.remaining > 0 && !this.#isEndingEarly;
           if (mayGather && this.#chunks.add(delivery)) return limits.take();
-          waiting.add(delivery);
-          return this.#alone.keepFromSuspects(delivery, waiting);
+          return this.#alone.keepFromSuspects(delivery) ? undefined : waiting.add(delivery);
         }
         limits.take();
         onFree?.();

@@ -2,6 +2,7 @@ import type { Consumption } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { ChunkedQueue } from '../chunks/chunked-queue.js';
 import type { Chunks } from '../chunks/chunks.js';
+import type { RunAlone } from '../crashes/run-alone.js';
 import type { PostponementPace } from '../delivery/postponement-pace.js';
 import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
@@ -17,6 +18,7 @@ export interface FetchContext {
   readonly slots: Slots;
   readonly waiting: WaitingArea;
   readonly chunks: Chunks;
+  readonly alone: RunAlone;
   /** Null if the application has no isolated job. */
   readonly isolated: IsolatedJobs | null;
   readonly limits: RunLimits;
@@ -134,6 +136,7 @@ export class Source {
   /** A job releases its permit when it frees its slot. `onFree` is for jobs without permits. */
   start({ items, requestedAt }: PollResult, onFree?: () => void): void {
     const free = this.needsPermits ? (): void => this.#release(1, 'finished') : onFree;
+    this.#context.alone.noteArrivals(items);
     for (const item of items) this.#context.start(item, requestedAt, free);
   }
 
