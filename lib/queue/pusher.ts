@@ -47,8 +47,11 @@ type StoreJobs = (jobs: readonly NewJob[], options?: CommitOptions) => Promise<r
 
 /** Stores the jobs of every call that has a unique key. */
 export interface KeyedWriter extends Pick<QueueBackend, 'store'> {
-  /** Call before a failed job is stored again past this writer. Returns false if its key is known to be in use. */
-  retake(job: NewJob | StoredFailedJob): Promise<boolean>;
+  /**
+   * Call before a failed job is stored again past this writer. Returns null if its key is known to be in use. Call the returned
+   * function if the job is not stored after all.
+   */
+  retake(job: NewJob | StoredFailedJob): Promise<(() => Promise<void>) | null>;
   /** Gives a status and its key to a job that is about to lose the key in its backend. */
   keepFor(job: JobTemplate): Promise<void>;
   /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */

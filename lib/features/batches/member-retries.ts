@@ -35,7 +35,7 @@ export class MemberRetries {
       (stored) => stored && { ...(withRetry(stored.body, stored) ?? stored), isRetried: true },
     );
     if (failure === null) return null;
-    if ((await keys?.retake(newJobOf(failure))) === false) return { status: 'duplicate' };
+    if ((await keys?.retake(newJobOf(failure))) === null) return { status: 'duplicate' };
     const markWaiting = await prepareRetry(this.#tracker, failure);
     await forgetReplaced(backend, failure);
     const status = keepsFailedJobs(backend)

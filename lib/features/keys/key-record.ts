@@ -204,8 +204,8 @@ export function reserved(state: KeyRecord, now: number): KeyRecord {
  * second push can then take the key in the backend. Both would be accepted. This reservation is over at once, so nobody waits for
  * it. But the second push must remove it, and the write of the first then conflicts.
  */
-export function contended(state: KeyRecord, now: number): KeyRecord {
-  return { ...state, reservedUntil: state.reservedUntil ?? now };
+export function contended(state: KeyRecord | null, now: number): KeyRecord {
+  return { ...(state ?? UNUSED_KEY), reservedUntil: state?.reservedUntil ?? now };
 }
 
 export function isContended({ reservedUntil }: KeyRecord): boolean {
@@ -249,10 +249,9 @@ export function holderEnded(
   return withEnd(becomesLast ? withLast(state, body) : state, body.id, end);
 }
 
-/** A placed job that is cancelled stays the next one, because the jobs that it replaces must still be removed. */
 export function withEnd(state: KeyRecord, id: string, end: LastEnd): KeyRecord {
   const sent = state.sent.filter((each) => each.id !== id);
-  const next = isPlacedNext(state, id) && end.state !== 'cancelled' ? null : state.next;
+  const next = isPlacedNext(state, id) ? null : state.next;
   return { ...state, next, sent, last: state.last?.id === id ? { ...state.last, end } : state.last };
 }
 

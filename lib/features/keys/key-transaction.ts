@@ -6,6 +6,7 @@ import {
   type JoiningBackend,
   type JoiningStateStore,
   type QueueBackend,
+  ServerRefused,
 } from '../../contract/index.js';
 import { Batcher, Batchers } from '../../internal/batcher.js';
 import { ignoreOutage } from '../../queue/index.js';
@@ -145,7 +146,11 @@ export class KeyTransaction implements Reader {
     const backend: JoiningBackend = this.#parts.connection.backend;
     if (backend.removeUncommitted === undefined) return { status: 'applied' };
     try {
-      const found = await this.#inRecord(key as string).catch(ignoreOutage);
+      const found = await this.#inRecord(key as string).catch((error: unknown) =>
+        error instanceof ServerRefused && error.abortsTransaction
+          ? Promise.reject(error)
+          : ignoreOutage(error),
+      );
       const holder = ownerOf(found ?? {}, onDuplicate);
       if (holder === null) return { status: 'applied' };
       await backend.removeUncommitted(this.#transaction, job);

@@ -30,7 +30,9 @@ import {
   statusCreationOf,
 } from './key-entries.js';
 import {
+  contended,
   hasNext,
+  isContended,
   isReserved,
   isTrackedByUser,
   keyRecordIdOf,
@@ -263,10 +265,10 @@ export class KeyedPush {
     );
   }
 
-  /** One conflict fails a whole commit. After several, each job with a hold gets its own, so that the call cannot starve. */
+  /** One conflict fails a whole commit. After several, each job with the hold of a rule gets its own, so that the call cannot starve. */
   #commitsOf(entries: readonly KeyedEntry[]): (readonly KeyedEntry[])[] {
     const isAlone = ({ conditions, isPlaced }: KeyedEntry) =>
-      this.#tries > 2 && !isPlaced && conditions?.holds.length && !this.#isInTransaction;
+      this.#rule && this.#tries > 2 && !isPlaced && conditions?.holds.length && !this.#isInTransaction;
     const others = entries.filter((entry) => !isAlone(entry));
     return [...entries.filter(isAlone).map((entry) => [entry]), ...(others.length > 0 ? [others] : [])];
   }
@@ -341,6 +343,11 @@ export class KeyedPush {
       // The next try sees the contenders in both the record and the backend.
       entry.asksBackendFirst = true;
       entry.conditions = null;
+    } else if (!this.#isInTransaction && !isContended(view.value ?? UNUSED_KEY)) {
+      // If this waited for the next try, the later jobs of the call would overtake it.
+      const { records } = this.#parts.nextJobs;
+      const key = entry.key as string;
+      await this.#askRecord(entry, await records.update(key, (state, { now }) => contended(state, now)));
     } else {
       entry.isPlaced = true;
       if (this.#isInTransaction) return;

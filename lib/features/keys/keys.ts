@@ -48,7 +48,6 @@ import {
   keyRecordIdOf,
   type KeyView,
   lastForgotten,
-  withEnd,
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
 import type { KeyParts } from './key-entries.js';
@@ -162,8 +161,8 @@ export class Keys implements WorkerFeature, KeyedWriter {
     return hasNext((await this.#read(keyRecordId(queue, hash))).value, id);
   }
 
-  async retake(job: NewJob | StoredFailedJob): Promise<boolean> {
-    return (await takeKey(this.#parts, job)) !== null;
+  retake(job: NewJob | StoredFailedJob): ReturnType<KeyedWriter['retake']> {
+    return takeKey(this.#parts, job);
   }
 
   async keepFor({ queue, header, body }: JobTemplate): Promise<void> {
@@ -191,7 +190,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
     // A job that fails without a delivery was rejected, so it never had its key.
     const isHolder = job.body.key === undefined && (end.state !== 'failed' || job.handle !== null);
     const lastEnd = { state: end.state, keepSeconds: tracker.records.retentionOf(job) };
-    if (!isHolder) return nextJobs.records.update(key, (state) => state && withEnd(state, job.id, lastEnd));
+    if (!isHolder) return nextJobs.noteEnd(key, job.id, lastEnd);
     return nextJobs.records.decide(
       key,
       ({ value }) => !value?.next && holders.isSuperseded(job.body, value),

@@ -38,6 +38,7 @@ import {
   keyRecordType,
   type KeyView,
   knowsJob,
+  type LastEnd,
   mayBeInQueue,
   nextCancelled,
   type NextJob,
@@ -48,6 +49,7 @@ import {
   sendRefused,
   sendRenewed,
   UNUSED_KEY,
+  withEnd,
   withNext,
   withReplacedRun,
 } from './key-record.js';
@@ -168,7 +170,7 @@ export class NextJobs {
     };
     let tries = 0;
     const decide = (facts: Awaited<ReturnType<typeof gather>>, { value, now }: KeyView) => {
-      if (facts === 'contend') return contended(value ?? UNUSED_KEY, now);
+      if (facts === 'contend') return contended(value, now);
       if (typeof facts === 'string' || facts.state === undefined) return undefined;
       const state = withNext(facts.state, offer, [now, pushedMs], now);
       return new WithEffects(state, {
@@ -220,6 +222,17 @@ export class NextJobs {
     return outcome && isRejection(outcome) ? outcome : { status: 'applied' };
   }
 
+  /** Notes the end of a job that has its key in the record. A placed job that is cancelled must first remove the jobs that it replaces. */
+  async noteEnd(key: string, id: string, end: LastEnd): Promise<void> {
+    const mustReplace = (state: KeyRecord | null): boolean =>
+      end.state === 'cancelled' && isPlacedNext(state, id);
+    const ended = (state: KeyRecord | null) => state && withEnd(state, id, end);
+    const view = await this.records.update(key, (state) => (mustReplace(state) ? undefined : ended(state)));
+    if (!mustReplace(view.value)) return;
+    await this.advance(key, view);
+    await this.records.update(key, ended);
+  }
+
   /** Does whatever a record asks for and is possible now. Any number of processes may call it at once. */
   async advance(key: string, known: StateView, report?: Report, tries = 3): Promise<StoreOutcome | void> {
     let view = this.records.viewOf(known);
@@ -264,8 +277,8 @@ export class NextJobs {
       this.#holders.readStatus(id),
       this.#holdersOf(key, state),
     ]);
-    // A slow caller may come after the job has run and left the history. A placed job has had a status since its push.
-    if (own === null && (next.isPlaced || !(await this.#isStillNext(key, id)))) return 'pushed';
+    // A slow caller may come after the job has run and left the history.
+    if (own === null && !(await this.#isStillNext(key, id))) return 'pushed';
     await this.#repairRecordsOf(next, own);
     if (isPlacedNext(state, id)) return this.#preparePlaced(key, next, own, found);
     if (own?.state === 'cancelled') {

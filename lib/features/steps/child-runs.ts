@@ -138,10 +138,11 @@ async function retry({ tracker }: Steps, id: string, queue: string): Promise<boo
     const { value: status } = await tracker.records.read(id);
     return status !== null && !status.failedDelivery;
   }
-  return (
-    (await keys?.retake(stored)) !== false &&
-    (await trackingFailedJobs(backend, tracker).retryFailed(id, queue)) !== 'duplicate'
-  );
+  const releaseKey = await keys?.retake(stored);
+  if (releaseKey === null) return false;
+  const outcome = await trackingFailedJobs(backend, tracker).retryFailed(id, queue);
+  if (outcome !== 'retried') await releaseKey?.();
+  return outcome !== 'duplicate';
 }
 
 /** A handler that has returned without learning of its parent's failure has done its work, which a retry must not repeat. */

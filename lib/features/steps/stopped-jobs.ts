@@ -303,8 +303,10 @@ export class StoppedJobs {
   async #acceptRetry(id: string, job: JobTemplate): Promise<RetryOutcome> {
     const { records: statuses, connection } = this.#parts.tracker;
     if (isActive(await statuses.read(id)) && !(await this.#isHalfStarted(id))) return 'missing';
-    if ((await connection.keys?.retake(newJobOf(job))) === false) return 'duplicate';
+    const releaseKey = await connection.keys?.retake(newJobOf(job));
+    if (releaseKey === null) return 'duplicate';
     const view = await this.records.update(id, (stored, { now }) => retryAccepted(stored, now));
+    if (!view.value?.job) await releaseKey?.();
     await this.#startUndos(id, view);
     // A retry of the whole job may have come first.
     const status = await statuses.read(id);

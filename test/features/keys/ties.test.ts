@@ -18,7 +18,11 @@ const atEachCall = (scenario: (crash: CrashPoint) => Promise<void>) =>
   forEachCrashPoint(scenario, { atReads: true });
 
 describe('two pushes while a cancelled holder leaves its queue', () => {
-  it.for(['before', 'after'])('accept one job, if the holder was cancelled %s its key had a record', (when) =>
+  it.for([
+    ['before', 'no group'],
+    ['after', 'no group'],
+    ['after', 'an ordered group'],
+  ])('accept one job, if the holder was cancelled %s its key had a record (%s)', ([when, group]) =>
     atEachCall(async (crash) => {
       const site = await openSite();
       const id = await site.queue.push(job('old'), { ...KEYED, track: true });
@@ -32,7 +36,8 @@ describe('two pushes while a cancelled holder leaves its queue', () => {
       await (held ? running : eventually('the ack', () => isAcking));
 
       const { intercept, thaw } = freezing(crash);
-      const first = site.process(intercept, { keepsStore: true }).queue.push(job('first'), KEYED);
+      const { queue } = site.process(intercept, { keepsStore: true, limits: { default: LIMITS.ordered } });
+      const first = queue.push(job('first'), group === 'no group' ? KEYED : { ...KEYED, group: 'g' });
       await crash.run(() => first);
       acking.resolve();
       await (held
