@@ -176,6 +176,8 @@ export class ServerRefused extends QueueServerException {
   declare isForbidden?: boolean;
   /** @internal Another transaction holds a row or a unique key. */
   declare isBlocked?: boolean;
+  /** @internal The application must roll back. PostgreSQL would report its commit as a success, so a push must not hide this. */
+  declare abortsTransaction?: boolean;
 }
 
 /** Whether a request needs a table or a permission that a deployment without its feature may lack. */

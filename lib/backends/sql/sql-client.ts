@@ -8,7 +8,7 @@ import {
   type SqlSession,
 } from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
-import { Blocked, failedAs, StatementFailed, withoutValues } from './server-errors.js';
+import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
 import { eventLoopTurn, retryWhileLocked } from './waits.js';
 
@@ -107,7 +107,10 @@ export class SqlClient {
   }
 
   database(): Promise<SqlDatabase> {
+    const joinsBackground = !this.#isUsed && this.#opening !== undefined;
     this.#isUsed = true;
+    // That login may have used up most of its time, or have died while a serverless process was frozen.
+    if (joinsBackground) return (this.#opening = this.#openOnce().catch(() => this.#openOnce()));
     return this.#openOnce();
   }
 
@@ -154,7 +157,7 @@ export class SqlClient {
       if (prepare !== null) await this.#runOn(database, prepare);
       // On SQLite, the application may hold the only connection while it waits for a push.
       if (firstWork !== undefined && database.dialect.name !== 'sqlite')
-        await this.#runOn(database, firstWork).catch(unlessTimeout);
+        await this.#runOn(database, firstWork).catch(() => undefined);
       return database;
     } catch (error) {
       await this.#release();
@@ -173,11 +176,6 @@ export class SqlClient {
     };
     return retryWhileLocked(attempt, given?.longestLockWaitMs ?? this.#longestLockWaitMs);
   }
-}
-
-/** The calls that wait for the work would otherwise wait as long again for their own statements. */
-function unlessTimeout(error: unknown): void {
-  if (failedAs(error, 'unknown')) throw error;
 }
 
 /** Classifies an error of the driver, and removes the payloads from it. */

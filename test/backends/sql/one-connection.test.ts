@@ -64,6 +64,13 @@ async function newShop() {
   };
 }
 
+async function newRole({ database }) {
+  const role = `role_${database}`;
+  await administer(driver, `create role ${role} login password 'secret'`);
+  onTestFinished(() => administer(driver, `drop owned by ${role}; drop role ${role}`, database));
+  return role;
+}
+
 async function connect(url: string, options: object = OPTIONS) {
   const client = await connectQueue(sql({ url, ...options }), { logger: false });
   onTestFinished(() => client.close());
@@ -158,11 +165,32 @@ describe.runIf(isTested('postgres'))('under read committed, without a connection
     shop.proxy.resume();
   });
 
+  it('a transaction that has switched to another role gets its duplicate', async () => {
+    const shop = await newShop();
+    const [queue, role] = [await cutOff(shop), await newRole(shop)];
+    await shop.client.query(`grant all on all tables in schema public to ${role}; set role ${role}`);
+    const push = (transaction) => queue.push(new Workflow(1), { uniqueKey: 'k', transaction });
+    expect([await shop.committed(push), await shop.committed(push)]).toEqual([expect.any(String), null]);
+  });
+
+  it('a push rejects if any of its statements has aborted the transaction', async () => {
+    const shop = await newShop();
+    const queue = await cutOff(shop);
+    const timeout = `do $$ begin raise query_canceled; end $$`;
+    for (let failing = 0, sent = Infinity; failing < sent; failing += 1) {
+      sent = 0;
+      const query = (text, values) =>
+        sent++ === failing ? shop.client.query(timeout) : shop.client.query(text, values);
+      const push = () => queue.push(new Invoice(1), { uniqueKey: `k${failing}`, transaction: { query } });
+      const outcome = await shop.committed(push).catch((error) => error.code);
+      expect(outcome === 'QUEUE_SERVER_REFUSED').toBe(failing < sent);
+      if (failing < sent) sent = Infinity;
+    }
+  });
+
   it('a user who may only push gets its duplicate', async () => {
     const shop = await newShop();
-    const role = `pusher_${shop.database}`;
-    await administer(driver, `create role ${role} login password 'secret'`);
-    onTestFinished(() => administer(driver, `drop owned by ${role}; drop role ${role}`, shop.database));
+    const role = await newRole(shop);
     await shop.client.query(`grant insert, select (id, queue, unique_key) on kinetis_queue_jobs to ${role};
       grant select, insert, update, delete on kinetis_queue_state_records to ${role}; set role ${role}`);
     const url = Object.assign(new URL(shop.url), { username: role, password: 'secret' }).href;
@@ -198,22 +226,47 @@ describe.runIf(isTested('postgres'))('a transaction that cannot read the latest 
     expect(await shop.committed(join, `begin isolation level ${level}`)).toBeNull();
   });
 
-  it('reads them on another connection if its user may not, and stays usable', async () => {
+  it.each([
+    [
+      'lacks a grant',
+      (role) => `grant insert, select (id, queue, unique_key) on kinetis_queue_jobs to ${role}`,
+    ],
+    [
+      'has row-level security',
+      (role) => `grant all on all tables in schema public to ${role};
+        alter table kinetis_queue_state_records enable row level security`,
+    ],
+  ])('reads them on another connection if its role %s', async (_, setUp) => {
     const shop = await newShop();
     const { queue } = await connect(shop.url);
-    const role = `writer_${shop.database}`;
-    await administer(driver, `create role ${role}`);
-    onTestFinished(() => administer(driver, `drop owned by ${role}; drop role ${role}`, shop.database));
-    await shop.client.query(
-      `grant insert, select (id, queue, unique_key) on kinetis_queue_jobs to ${role}; set role ${role}`,
-    );
-    await queue.push(new Workflow(1), { uniqueKey: 'held' });
+    const role = await newRole(shop);
+    await shop.client.query(`${setUp(role)}; set role ${role}`);
+    // Only its record knows this job, which waits for the one that it replaces.
+    const backend = await openBackend({ url: shop.directUrl });
+    await queue.push(new Invoice(0), { uniqueKey: 'held' });
+    const [{ receipt }] = await backend.reserve(['default'], 1);
+    await queue.push(new Invoice(1), { uniqueKey: 'held', onDuplicate: 'replace' });
+    await backend.settle([{ operation: 'ack', receipt, followUps: [] }]);
     const pushBoth = async (transaction) => [
       await queue.push(new Invoice(2), { uniqueKey: 'held', transaction }),
       await queue.push(new Invoice(3), { uniqueKey: 'free', transaction }),
     ];
     expect(await shop.committed(pushBoth)).toEqual([null, expect.any(String)]);
-    expect(await queue.size('default')).toBe(2);
+    expect(await queue.size('default')).toBe(1);
+  });
+});
+
+describe.runIf(isTested('postgres'))('the check at boot', () => {
+  it('does not pass the failure of its login on to the first push', async () => {
+    const shop = await newShop();
+    shop.proxy.stall();
+    const { queue } = await connect(shop.url, {});
+    await waitFor('the login', () => shop.proxy.connections > 0);
+    const pushing = queue.push(new Invoice(1));
+    for (let turn = 0; turn < 5; turn += 1) await new Promise(setImmediate);
+    shop.proxy.cut();
+    shop.proxy.resume();
+    expect(await pushing).toEqual(expect.any(String));
   });
 });
 

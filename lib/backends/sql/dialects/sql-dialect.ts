@@ -76,6 +76,9 @@ export type AckAndReserve = (
   readonly now?: number | undefined;
 }>;
 
+/** The tables that a call reads while it waits in a transaction. */
+export type ReadTable = 'jobs' | 'failed_jobs' | 'state_records' | 'schema';
+
 /** The application's transaction that work runs in. `atomically()` undoes nothing there (ADR 0033). */
 export interface CallersTransaction {
   /** Never shared with another transaction. If the library allows, it is the same for each push in this one. */
@@ -87,12 +90,10 @@ export interface CallersTransaction {
   /** Only known on PostgreSQL. */
   readonly isSerializable: boolean;
   /**
-   * Set if a read sees every commit, takes no row lock, and can fail without ending the transaction. MySQL and MariaDB do not
-   * report the isolation level of an open transaction, only the default of its session.
+   * Whether a read of a table sees every committed row, takes no row lock, and can fail without ending the transaction. MySQL
+   * and MariaDB do not report the isolation level of an open transaction, only the default of its session.
    */
-  readonly readsLatest: boolean;
-  /** Set if the transaction is known to have the permissions of the queue's own connections. */
-  readonly hasQueuesRole: boolean;
+  readonly canRead: (table: ReadTable) => Promise<boolean>;
   /**
    * Runs work that writes with this many statements, and keeps all of its rows or none. `undo` deletes those rows. Only
    * MySQL and MariaDB need it, because they limit the size of a statement.

@@ -399,9 +399,12 @@ export class SqlGroups {
   async #version(transaction?: unknown): Promise<number> {
     if (this.#hasTables) return GROUPS_SCHEMA_VERSION;
     const read: Work<number> = (session, dialect) => dialect.schemaVersion(session);
-    const version = await (transaction === undefined
+    // After a read, SQLite would fail the transaction's write instead of waiting for its lock.
+    const staysOutside =
+      transaction === undefined || (await this.#client.database()).dialect.name === 'sqlite';
+    const version = await (staysOutside
       ? this.#client.session(read)
-      : readDuring(this.#client, this.#settings, transaction, read));
+      : readDuring(this.#client, this.#settings, transaction, { table: 'schema', read }));
     this.#hasTables = version >= GROUPS_SCHEMA_VERSION;
     return version;
   }

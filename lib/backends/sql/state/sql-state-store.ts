@@ -131,7 +131,8 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
 
   async findUncommitted(given: unknown, kind: string, names: readonly string[]): Promise<string[]> {
     const { sql, queue } = await this.#open();
-    if (await readInside(this.#client, this.settings, given, async () => undefined)) return [];
+    const nothing = { table: 'state_records', read: async () => undefined } as const;
+    if (await readInside(this.#client, this.settings, given, nothing)) return [];
     const find = async (session: SqlSession, wanted: readonly string[]) =>
       (await all(session, sql.findNames, { kind, ...textList(wanted) })).map((row) => String(row['name']));
     const { records } = await this.read(kind, names);
@@ -150,7 +151,10 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
   async #runDuring<T>(given: unknown, read: StateWork<T>): Promise<T> {
     try {
       const dialect = await onSecondConnection(this.#open());
-      return await readDuring(this.#client, this.settings, given, (session) => read(session, dialect));
+      return await readDuring(this.#client, this.settings, given, {
+        table: 'state_records',
+        read: (session) => read(session, dialect),
+      });
     } catch (error) {
       throw await this.translate(error);
     }
@@ -392,7 +396,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
       );
     }
     // MySQL reports a missing table as a missing permission to a user whose grants name single tables.
-    if (failedAs(failure, 'forbidden')) {
+    if (failedAs(failure, 'forbidden') && this.#dialect?.queue.name === 'mysql') {
       const version = this.#client.session((session, dialect) => dialect.schemaVersion(session));
       assertSchema(await version.catch(() => Infinity), STATE_SCHEMA_VERSION, this.#connection);
     }

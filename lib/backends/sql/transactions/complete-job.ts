@@ -38,7 +38,7 @@ export async function completeInTransaction(
     if (isSqlite && !(await mark(session, dialect, own, stored))) return false;
     const read = (through: SqlSession): Promise<Copy[]> => copiesOf(through, dialect, job.id, own.seq);
     // Otherwise the caller's snapshot may be old, and under serializable its read would conflict with unrelated jobs.
-    const copies = await (!caller || caller.readsLatest
+    const copies = await (!caller || (await caller.canRead('jobs'))
       ? read(session)
       : caller.outside(read).catch(() => read(session)));
     if (copies.some((copy) => hasCompletionMark(copy.body))) return 'contested';

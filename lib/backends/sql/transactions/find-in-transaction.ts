@@ -58,9 +58,10 @@ function readRows(
   statement: CommonName,
   values: Values,
 ): Promise<readonly SqlRow[]> {
-  const reading = readDuring(client, settings, during, (session, { sql }) =>
-    all(session, sql[statement], values),
-  );
+  const reading = readDuring(client, settings, during, {
+    table: statement === 'findFailed' ? 'failed_jobs' : 'jobs',
+    read: (session, { sql }) => all(session, sql[statement], values),
+  });
   return translated('push()', reading);
 }
 

@@ -8,6 +8,7 @@ import {
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { AcquireFailed, type SqlSession, type Statements } from '../executor/sql-executor.js';
 import { readyQueuesOf } from '../job-row.js';
+import { tableName } from '../permissions.js';
 import { failedAs, StatementFailed, translateError, withoutValues } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -99,7 +100,7 @@ export function asConflict(error: unknown): ServerRefused | null {
   const { code, errno } = Object(cause) as { code?: unknown; errno?: unknown };
   // The caller must not continue after a rollback, because each later statement would commit by itself.
   if (hasRolledBack(cause)) {
-    return new ServerRefused(
+    return aborted(
       `push(): the database rolled back your whole transaction because of a conflict with another one (error ` +
         `${String(errno)}). The job was not stored. Do not continue in this transaction. Run it again from the start.`,
       { cause },
@@ -107,11 +108,15 @@ export function asConflict(error: unknown): ServerRefused | null {
   }
   const isConflict = CONFLICTS.includes(code);
   if (!isConflict && !hasAborted(cause)) return null;
-  return new ServerRefused(
+  return aborted(
     `push(): your transaction ${isConflict ? 'conflicts with another one' : 'was aborted by the database'} ` +
       `(${String(code)}). The job was not stored. Roll back, and run the whole transaction again from the start.`,
     { cause },
   );
+}
+
+function aborted(message: string, options: ErrorOptions): ServerRefused {
+  return Object.assign(new ServerRefused(message, options), { abortsTransaction: true });
 }
 
 /**
@@ -145,15 +150,15 @@ async function runJoined<T>(
     const checked = await check(transaction, dialect);
     if (!isOwnOrm) await checked.assertOpen?.();
     const location = isOwnOrm ? locations.get(dialect) : await locate(client, dialect, checked.id);
-    const schema = isOwnOrm ? null : (location?.schema ?? null);
-    const result = await work(sessionOf(checked.statements, tables.prefix, schema), dialect, {
+    const qualified = qualifierOf(tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
+    const result = await work(sessionOf(checked.statements, qualified), dialect, {
       id: transaction.id ?? {},
       outside: (read) =>
         client.session(read, { acquireTimeoutMs: Math.min(acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
       asciiOnly: dialect.asciiOnly || checked.asciiOnly === true,
       isSerializable: checked.isSerializable === true,
-      readsLatest: checked.readsLatest === true,
-      hasQueuesRole: checked.role !== undefined && checked.role === location?.role,
+      canRead: async (table) =>
+        checked.canRead?.(qualified(tableName(dialect, table)), location?.role) ?? false,
       allOrNothing: checked.allOrNothing ?? ((write) => write()),
     });
     // A transaction that has ended meanwhile may not contain the work.
@@ -192,10 +197,12 @@ async function check(transaction: AdaptedTransaction, { name }: SqlDialect): Pro
 }
 
 /** Adds the quoted schema to table names that have none, because the application may use another search_path. */
-function sessionOf({ run, all }: Statements, prefix: string, schema: string | null): SqlSession {
+function qualifierOf(prefix: string, schema: string | null): (sql: string) => string {
   const names = new RegExp(`(?<![\\w."])${prefix}(${TABLES.join('|')})\\b`, 'g');
-  const qualified = (sql: string): string =>
-    schema === null ? sql : sql.replace(names, (table) => `${schema}.${table}`);
+  return (sql) => (schema === null ? sql : sql.replace(names, (table) => `${schema}.${table}`));
+}
+
+function sessionOf({ run, all }: Statements, qualified: (sql: string) => string): SqlSession {
   return {
     run: (sql, values) => run(qualified(sql), values),
     all: (sql, values) => all(qualified(sql), values),

@@ -4,12 +4,12 @@ import { type AdaptedTransaction, invalidTransaction, notInTransaction } from '.
 
 /** The application's session, after the checks of its kind of database. */
 export interface CheckedSession extends Partial<
-  Pick<CallersTransaction, 'asciiOnly' | 'isSerializable' | 'readsLatest' | 'allOrNothing'>
+  Pick<CallersTransaction, 'asciiOnly' | 'isSerializable' | 'allOrNothing'>
 > {
   /** Tells databases apart. */
   readonly id: unknown;
-  /** Only known on PostgreSQL. */
-  readonly role?: unknown;
+  /** See `CallersTransaction`. `queuesRole` is the role of the queue's own connections, if it is known. */
+  readonly canRead?: ((table: string, queuesRole: unknown) => Promise<boolean>) | undefined;
   /** A statement that fails changes nothing, and leaves the transaction usable. */
   readonly statements: Statements;
   /** Rejects unless a transaction is open. Absent if the statements check that themselves. */

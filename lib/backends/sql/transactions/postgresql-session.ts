@@ -16,6 +16,10 @@ export const POSTGRESQL_FACTS = `select 1 as one,
   case when to_regproc('plpgsql_call_handler') is not null then has_language_privilege('plpgsql', 'usage')::text end
     as plpgsql`;
 
+/** Returns a row if the role may read a table. Row-level security would hide rows without an error. */
+const SEES_ALL_ROWS = `select 1 as one from to_regclass($1::text) as found
+  where has_table_privilege(found, 'select') and not row_security_active(found)`;
+
 /** Only the block survives statement_timeout, so a long request is sent in pieces that each take little time. */
 const PIECE_LENGTH = 256 * 1_024;
 
@@ -84,13 +88,14 @@ export async function checkPostgresql(
 ): Promise<CheckedSession> {
   const statements = wrapped(given, (send) => send().catch(noteAbort));
   const { id, role, isolation, encoding, nulls, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
-  const survivesErrors = plpgsql === 'true' || keepsOrder;
-  const facts = {
-    id,
-    role,
-    isSerializable: isolation === 'serializable',
-    readsLatest: survivesErrors && (isolation === 'read committed' || isolation === 'read uncommitted'),
-  };
+  const facts = { id, isSerializable: isolation === 'serializable' };
+  const seesCommits = isolation === 'read committed' || isolation === 'read uncommitted';
+  /** `safe` are statements whose failure leaves the transaction usable. */
+  const readsWith = (safe: Statements): Pick<CheckedSession, 'statements' | 'canRead'> => ({
+    statements: safe,
+    canRead: async (table, queuesRole) =>
+      seesCommits && (role === queuesRole || (await safe.all(SEES_ALL_ROWS, [table])).length > 0),
+  });
   if (plpgsql === 'true') {
     const corrected =
       (body: Body): Body =>
@@ -102,10 +107,10 @@ export async function checkPostgresql(
     const [run, all] = [corrected(runBody), corrected(allBody)];
     return {
       ...facts,
-      statements: {
+      ...readsWith({
         run: async (sql, values) => (await runInBlock(statements, run, sql, values)).count,
         all: async (sql, values) => (await runInBlock(statements, all, sql, values)).rows,
-      },
+      }),
     };
   }
   if (encoding !== 'UTF8' || nulls !== 'on') {
@@ -116,7 +121,7 @@ export async function checkPostgresql(
   }
   return {
     ...facts,
-    statements: keepsOrder ? wrapped(given, (send) => inSavepoint(statements, send)) : statements,
+    ...(keepsOrder ? readsWith(wrapped(given, (send) => inSavepoint(statements, send))) : { statements }),
     // PostgreSQL rejects this outside a transaction. Unlike a savepoint, it can be repeated without using anything up.
     assertOpen: async () => void (await statements.run('lock table pg_catalog.pg_am in access share mode')),
   };

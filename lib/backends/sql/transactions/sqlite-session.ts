@@ -21,5 +21,5 @@ export async function checkSqlite(
   }
   // A select from the pragma would take a snapshot, after which a write fails at once instead of waiting for its lock.
   const [main] = await statements.all('pragma database_list');
-  return { id: main?.['file'], statements, assertOpen, readsLatest: true };
+  return { id: main?.['file'], statements, assertOpen, canRead: async () => true };
 }
