@@ -29,7 +29,7 @@ const LAYERS = {
   'features/batches': [...FEATURE, 'features/tracking'],
   'features/debounce': [...FEATURE, 'features/tracking'],
   'features/demand': [...FEATURE, 'features'],
-  'features/inbox': [...FEATURE, 'features/outbox'],
+  'features/inbox': [...FEATURE, 'features/outbox', 'features/keys'],
   'features/keys': [...FEATURE, 'features/tracking', 'features/batches'],
   'features/schedules': [...FEATURE, 'features/tracking', 'features/keys', 'features/steps', 'cron-parser'],
   'features/steps': [...FEATURE, 'features/tracking', 'features/batches'],

@@ -97,6 +97,7 @@ const VARIANTS = [
   'timed',
   'sliced',
   'reversed',
+  'with policy',
 ];
 
 /** A fetch from a shortlist renews no probe. */

@@ -13,6 +13,8 @@ export interface InboxColumns {
   readonly priority: string | null;
   readonly uniqueKey: string | null;
   readonly metadata: string | null;
+  /** It is also null if the table lacks the column. */
+  readonly onDuplicate: string | null;
 }
 
 export interface ListedRow {

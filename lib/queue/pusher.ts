@@ -129,6 +129,7 @@ export class Pusher {
     pushes: readonly CheckedPush[],
     jobs: readonly NewJob[],
     span: PushSpan | null,
+    store?: StoreJobs,
   ): Promise<readonly StoreOutcome[]> {
     const spans = { of: () => span, shared: span, end: () => undefined };
     return this.#store(
@@ -136,6 +137,7 @@ export class Pusher {
       spans,
       () => jobs,
       (outcomes) => outcomes,
+      store,
     );
   }
 

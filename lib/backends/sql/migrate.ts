@@ -4,6 +4,7 @@ import {
   type SchemaState,
 } from '../../contract/index.js';
 import type { PasswordFunction } from '../../internal/password.js';
+import { SqliteDialect } from './dialects/sqlite.dialect.js';
 import { run } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
@@ -11,13 +12,14 @@ import {
   guardedMigrations,
   INBOX_SCHEMA_VERSION,
   JOBS_SCHEMA_VERSION,
+  ON_DUPLICATE_SCHEMA_VERSION,
   pendingMigrations,
   type SqlMigration,
   STATE_SCHEMA_VERSION,
   targetVersion,
 } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
-import { tryPermission } from './permissions.js';
+import { tableName } from './permissions.js';
 import { failedAs, translateError } from './server-errors.js';
 import { SqlClient, type Work } from './sql-client.js';
 import {
@@ -53,8 +55,9 @@ const NO_TRIGGER =
  * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
  * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
  *
- * Only the state store needs version 2, and only limits and groups need version 3. Version 4 is applied only with `inbox: true`.
- * If the user may not apply version 2 or 3 and no inbox is asked for, it emits a warning and returns their version.
+ * Only the state store needs version 2, and only limits and groups need version 3. Versions 4 and 5 are applied only with
+ * `inbox: true`, which needs version 4. If the user may not apply a version that is not needed, it emits a warning and returns
+ * the version of the tables.
  *
  * Rejects with a `QueueServerException` if the database cannot be reached or stays locked, and with a
  * `QueueConfigurationException` if the schema does not exist.
@@ -107,6 +110,7 @@ export async function migrateTables(
           else await session.run(sql).catch(unlessColumnExists);
         }
         await dialect.addGroupColumns?.(session);
+        if (settings.inbox) await dialect.addInboxColumn?.(session);
         if (found.wasDropped) await run(session, dialect.groupSql.announceAll);
         return Math.max(present, target);
       }),
@@ -146,7 +150,7 @@ function unlessColumnExists(error: unknown): void {
   if (Object(error).errno !== 1060) throw error;
 }
 
-/** An ORM's schema diff may have dropped the tables of a later version. Its migration is then pending again. */
+/** An ORM's schema diff may have dropped the tables or the column of a later version. Its migration is then pending again. */
 async function findTables(
   client: SqlClient,
   target: number,
@@ -154,15 +158,16 @@ async function findTables(
   const { dialect } = await client.database();
   const present = await client.session((session) => dialect.presentVersion(session));
   const probes = [
-    [STATE_SCHEMA_VERSION, 'state_records'],
-    [GROUPS_SCHEMA_VERSION, 'groups'],
-    [GROUPS_SCHEMA_VERSION, 'group_arrivals'],
-    [INBOX_SCHEMA_VERSION, 'inbox'],
+    [STATE_SCHEMA_VERSION, 'state_records', 'value'],
+    [GROUPS_SCHEMA_VERSION, 'groups', 'group_name'],
+    [GROUPS_SCHEMA_VERSION, 'group_arrivals', 'seq'],
+    [INBOX_SCHEMA_VERSION, 'inbox', 'args'],
+    [ON_DUPLICATE_SCHEMA_VERSION, 'inbox', 'on_duplicate'],
   ] as const;
-  for (const [version, table] of probes) {
+  for (const [version, table, column] of probes) {
+    const probe = `select ${column} from ${tableName(dialect, table)} where 1 = 0`;
     try {
-      if (version <= Math.min(present, target))
-        await client.session((session) => tryPermission(session, dialect, ['select', table]));
+      if (version <= Math.min(present, target)) await client.session((session) => session.all(probe));
     } catch (error) {
       if (failedAs(error, 'schema')) return { present: version - 1, wasDropped: true };
       if (!failedAs(error, 'forbidden')) throw error;
@@ -181,19 +186,19 @@ export async function schemaState(
   try {
     const { dialect } = await client.database();
     const { present } = await findTables(client, target);
-    return {
-      present,
-      needed,
-      statements: statementsOf(guardedMigrations(dialect.name, dialect.tables, present, target)),
-    };
+    const statements = statementsOf(guardedMigrations(dialect.name, dialect.tables, present, target));
+    // This statement cannot be repeated, so it is listed only if the column is known to be missing.
+    if (settings.inbox && dialect instanceof SqliteDialect) {
+      const hasColumn = await client.session((session) => dialect.hasInboxColumn(session));
+      if (!hasColumn) statements.push(dialect.inboxSql.addOnDuplicate.sql);
+    }
+    return { present, needed, statements };
   } catch (error) {
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');
     // The SQLite file does not exist yet.
-    return {
-      present: 0,
-      needed,
-      statements: statementsOf(guardedMigrations('sqlite', settings.tables, 0, target)),
-    };
+    const statements = statementsOf(guardedMigrations('sqlite', settings.tables, 0, target));
+    if (settings.inbox) statements.push(new SqliteDialect(settings.tables, null).inboxSql.addOnDuplicate.sql);
+    return { present: 0, needed, statements };
   }
 }
 

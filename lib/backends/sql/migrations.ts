@@ -23,7 +23,7 @@ export interface SqlMigration {
 export interface SqlMigrationOptions {
   /** Defaults to `kinetis_queue_`. */
   readonly tablePrefix?: string;
-  /** Adds migration 4, which creates the table of the inbox. Defaults to false. */
+  /** Adds migrations 4 and 5, which create the table of the inbox. Defaults to false. */
   readonly inbox?: boolean;
 }
 
@@ -32,6 +32,8 @@ export const JOBS_SCHEMA_VERSION = 1;
 export const STATE_SCHEMA_VERSION = 2;
 export const GROUPS_SCHEMA_VERSION = 3;
 export const INBOX_SCHEMA_VERSION = 4;
+/** It adds the inbox's column `on_duplicate`. No option needs it, because only a row that sets the column does. */
+export const ON_DUPLICATE_SCHEMA_VERSION = 5;
 
 const REASONS: Readonly<Record<number, string>> = {
   [STATE_SCHEMA_VERSION]: ' for the state store',
@@ -44,7 +46,7 @@ const INBOX_HINT =
 
 /** The version to migrate to. The inbox is created only on request, because an ORM reports an unknown table as drift. */
 export function targetVersion({ inbox }: { readonly inbox?: boolean }): number {
-  return inbox ? INBOX_SCHEMA_VERSION : GROUPS_SCHEMA_VERSION;
+  return inbox ? ON_DUPLICATE_SCHEMA_VERSION : GROUPS_SCHEMA_VERSION;
 }
 
 export function neededVersion(

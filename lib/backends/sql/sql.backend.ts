@@ -70,7 +70,7 @@ import {
   reservedItemOf,
 } from './job-row.js';
 import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
-import { assertSchema, neededVersion } from './migrations.js';
+import { assertSchema, neededVersion, ON_DUPLICATE_SCHEMA_VERSION } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -173,6 +173,8 @@ export class SqlBackend
     }));
     assertSchema(found.version, this.#neededVersion, this.#context.connection);
     await translated('connect()', this.#groups.connect(found.version));
+    if (this.#settings.inbox && found.version >= ON_DUPLICATE_SCHEMA_VERSION)
+      await this.#run('connect()', async (session, dialect) => dialect.addInboxColumn?.(session));
     if (found.advice) this.#context.warn(`sql(): ${found.advice.message}. To fix it, ${found.advice.mend}.`);
   }
 

@@ -8,6 +8,7 @@
 // | is wrong in any other way                | fail                                    | fail       |
 import {
   type FailureCause,
+  forcedTracking,
   type InboxRow,
   InvalidQueueArgumentException,
   isName,
@@ -21,6 +22,7 @@ import {
   parseArgument,
   QueueException,
   type RowOutcome,
+  settingOf,
   UNIQUE_KEY,
 } from '../../contract/index.js';
 import { didYouMean } from '../../internal/near-miss.js';
@@ -46,6 +48,7 @@ export interface RowPush {
   readonly connection: QueueConnection;
   readonly push: CheckedPush;
   readonly job: NewJob;
+  readonly onDuplicate: 'drop' | 'replace';
 }
 
 export type Conversion = RowPush | (Exclude<RowOutcome, { action: 'push' }> & { readonly error: Error });
@@ -70,8 +73,13 @@ export function convertRow(row: InboxRow, transaction: unknown, rules: Conversio
   }
   try {
     const connection = rules.connectionOf(definition);
-    const push = pushOf(row, definition, connection, transaction);
-    return { row, action: 'push', connection, push, job: encodePush(push, null) };
+    const onDuplicate = onDuplicateOf(row);
+    const push = pushOf(row, definition, connection, {
+      transaction,
+      ...(onDuplicate === 'replace' && { track: forcedTracking(undefined) }),
+    });
+    if (onDuplicate === 'replace') assertReplaceable(push, connection);
+    return { row, action: 'push', connection, push, job: encodePush(push, null), onDuplicate };
   } catch (thrown) {
     const error = thrown instanceof QueueException ? thrown : thrownByJob(thrown);
     if (!(error instanceof JobReconstructionException) || graceLeftMs <= 0)
@@ -112,7 +120,7 @@ function pushOf(
   row: InboxRow,
   definition: JobDefinition,
   connection: QueueConnection,
-  transaction: unknown,
+  given: PushOptions,
 ): CheckedPush {
   if (definition.origin === 'listener')
     throw invalid('name belongs to a queued event listener. Push a job that emits the event instead.');
@@ -120,7 +128,7 @@ function pushOf(
     throw invalid(
       `args has ${row.bytes} bytes, but the limit is ${MAX_BODY_BYTES}. Pass a reference to large data.`,
     );
-  const options = optionsOf(row, transaction);
+  const options = { ...given, ...optionsOf(row) };
   if (options.queue !== undefined && connection.stagingQueues.has(options.queue))
     throw invalid('queue is the name of an outbox. Name the queue in which the job should run.');
   const job = jobOfArgs(definition, row.columns.args);
@@ -138,15 +146,34 @@ function asOfInsert({ now, insertedAt, columns: { runAt } }: InboxRow, push: Che
   };
 }
 
-function optionsOf({ columns, now }: InboxRow, transaction: unknown): PushOptions {
+function optionsOf({ columns, now }: InboxRow): PushOptions {
   const { queue, runAt, priority, uniqueKey, metadata } = columns;
-  const options: { -readonly [Name in keyof PushOptions]: PushOptions[Name] } = { transaction };
+  const options: { -readonly [Name in keyof PushOptions]: PushOptions[Name] } = {};
   if (queue !== null) options.queue = queueOf(queue);
   if (runAt !== null) options.delaySeconds = Math.min(Math.max(0, runAt - now / 1_000), MAX_DELAY_SECONDS);
   if (priority !== null) options.priority = priorityOf(priority);
   if (uniqueKey !== null) options.uniqueKey = parseArgument('unique_key', UNIQUE_KEY, uniqueKey);
   if (metadata !== null) options.metadata = metadataOf(metadata);
   return options;
+}
+
+function onDuplicateOf({ columns: { onDuplicate } }: InboxRow): RowPush['onDuplicate'] {
+  if (onDuplicate === null) return 'drop';
+  if (onDuplicate === 'drop' || onDuplicate === 'replace') return onDuplicate;
+  throw invalid("on_duplicate must be null, 'drop' or 'replace'.");
+}
+
+/** The errors of a push would advise an option, or a push after the commit. Neither helps the author of a row. */
+function assertReplaceable({ uniqueKey }: CheckedPush, connection: QueueConnection): void {
+  const subject = "on_duplicate is 'replace', which needs";
+  if (uniqueKey === null)
+    throw invalid(`${subject} a unique key. Set unique_key, or give the job a uniqueKey() method.`);
+  if (connection.stateJoinsTransaction) return;
+  const { backend, settings, description, hasStateStore } = connection;
+  throw invalid(
+    `${subject} the state store in the inbox's database, but ${description} has ${hasStateStore ? 'it elsewhere' : 'none'}. ` +
+      `Set ${settingOf(backend, 'stateStore', settings.outbox ?? true)}, and retry the row.`,
+  );
 }
 
 /** The errors of the push options would quote the value, both here and for the priority. */

@@ -9,6 +9,7 @@ import {
 } from '../../contract/index.js';
 import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { sleep } from '../../internal/time.js';
+import { Keys } from '../keys/index.js';
 import { type Conversion, type ConversionRules, convertRow, failedRow, type RowPush } from './conversion.js';
 
 /** Both count from the first error of a page. A brief lock costs no row its place, and a long one delays the others only so long. */
@@ -62,13 +63,16 @@ export class RowBatches {
     }
   }
 
-  /** Only a job with a key depends on other transactions, or on a separate state store. Without one, every row would meet the error. */
+  /**
+   * Only a job that drops duplicates depends on other transactions, or on a separate state store. Without one, every row would meet
+   * the error. A replacement keeps its place, because it would otherwise replace the job of a later row.
+   */
   async #afterTransientError(
     listed: readonly ListedRow[],
     pushes: readonly RowPush[],
     error: Error,
   ): Promise<boolean> {
-    const keyed = pushes.filter(({ push }) => push.uniqueKey !== null);
+    const keyed = pushes.filter(({ push, onDuplicate }) => push.uniqueKey !== null && onDuplicate === 'drop');
     if (keyed[0] === undefined) throw error;
     this.#firstErrorAt ??= performance.now();
     const elapsedMs = performance.now() - this.#firstErrorAt;
@@ -125,7 +129,9 @@ async function store(all: readonly RowPush[]): Promise<(() => void)[]> {
   for (const connection of new Set(all.map((each) => each.connection))) {
     const own = all.filter((each) => each.connection === connection);
     const [pushes, jobs] = [own.map(({ push }) => push), own.map(({ job }) => job)];
-    const storing = connection.pusher.storeEncoded(pushes, jobs, null);
+    const policies = own.map(({ onDuplicate }) => onDuplicate);
+    const storeJobs = policies.includes('replace') ? connection.feature(Keys).storeWith(policies) : undefined;
+    const storing = connection.pusher.storeEncoded(pushes, jobs, null, storeJobs);
     const hasSeparateStore = connection.hasStateStore && !connection.stateJoinsTransaction;
     const asksThatStore = hasSeparateStore && pushes.some(({ uniqueKey }) => uniqueKey !== null);
     const outcomes = await (asksThatStore ? within(SEPARATE_STORE_MS, storing) : storing);

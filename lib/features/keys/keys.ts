@@ -97,6 +97,11 @@ export class Keys implements WorkerFeature, KeyedWriter {
     return new KeyedPush(this.#parts, options, rule).store(jobs);
   }
 
+  /** Returns a function that stores encoded jobs. `policies` has the `onDuplicate` of each, and a replacement must be tracked. */
+  storeWith(policies: readonly OnDuplicate[]): KeyedWriter['store'] {
+    return (jobs, options) => new KeyedPush(this.#parts, options).store(jobs, policies);
+  }
+
   /** An outage of the state store must not hide the backend's counts. */
   countDelayed(queue: string): Promise<number> | undefined {
     if (!this.#parts.holders.areInStateStore) return undefined;
@@ -232,9 +237,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
       connection.state(what);
       return { ...request, options: { ...options, track: forcedTracking(options.track) } };
     });
-    const store = (jobs: readonly NewJob[], options?: StoreOptions) =>
-      new KeyedPush(this.#parts, options).store(jobs, policies);
-    return { requests, store: delivers ? store : undefined };
+    return { requests, store: delivers ? this.storeWith(policies) : undefined };
   }
 
   async #read(key: string): Promise<KeyView> {

@@ -18,6 +18,9 @@ const BACKLOGS = {
   'postponed rows that are due': `'Mine', null, 1, 1`,
 };
 
+/** These read no rows of the inbox, or are meant to read all of a kind. */
+const UNPLANNED = /^(countInbox|listPostponedRows|insert|readFailedRow|\w+OnDuplicate)/;
+
 /** Inserts the backlog, and then a page of new rows. */
 function fillOf(columns: string): string[] {
   const insert = 'insert into kinetis_queue_inbox (name, queue, grace_from, retry_at)';
@@ -47,7 +50,7 @@ function statementsOf(dialect: keyof typeof INBOX_STATEMENTS, first: number) {
     graceMs: HOUR_MS,
   };
   return Object.entries(INBOX_STATEMENTS[dialect])
-    .filter(([name]) => !['countInbox', 'insertRow', 'readFailedRow'].includes(name))
+    .filter(([name]) => !UNPLANNED.test(name))
     .map(([name, statement]) => ({
       name,
       sql: statement.sql,
@@ -128,7 +131,7 @@ describeOnEachDatabase('the plans of the inbox', (driver) => {
     'read about a page of a backlog of %s',
     { tags: ['release'], timeout: 240_000 },
     async (_, columns) => {
-      const { connection, database } = await databaseAt(4, driver);
+      const { connection, database } = await databaseAt(5, driver);
       const { query } = await openProducer(connection);
       const { setUp, emptyings, analyze, modes, read } = SERVERS[database.dialect.name];
       const stages = {

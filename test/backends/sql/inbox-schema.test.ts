@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import * as v from 'valibot';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { MIGRATIONS } from '../../../lib/backends/sql/migrations.generated.js';
 import { defineJob } from '../../../lib/index.js';
 import { kinetisQueueMigrations, kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
 import { inboxAt, openProducer } from '../../features/inbox/inbox-fixture.js';
@@ -61,7 +62,7 @@ it(
     const names = (options) =>
       kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
     expect(names('shop_')).toHaveLength(3);
-    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([...names('shop_'), expect.any(String)]);
+    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([...names('shop_'), expect.any(String), expect.any(String)]);
   },
 );
 
@@ -76,8 +77,8 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
 
   it('is applied with the option, and stays when a process without it migrates', async () => {
     const { connection } = await databaseAt(3, driver);
-    expect(await (await openBackend({ connection, inbox: true })).migrate()).toBe(4);
-    expect(await migrateSqlQueue(connection)).toBe(4);
+    expect(await (await openBackend({ connection, inbox: true })).migrate()).toBe(5);
+    expect(await migrateSqlQueue(connection)).toBe(5);
     await expectConversion(await inboxAt(connection));
   });
 
@@ -102,16 +103,50 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
   });
 
   it('is pending again after a schema diff has dropped its table', async () => {
-    const { connection, execute } = await databaseAt(4, driver);
+    const { connection, execute } = await databaseAt(5, driver);
     await execute('drop table kinetis_queue_inbox');
     const backend = await openBackend({ connection, inbox: true });
     expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 4 });
     expect(await Promise.all([backend.migrate(), migrateSqlQueue(connection, { inbox: true })])).toEqual([
-      4, 4,
+      5, 5,
     ]);
     const inbox = await inboxAt(connection);
     await expectConversion(inbox);
     if (driver === postgresql) await expectNotification(inbox, 'kinetis_queue_work');
+  });
+
+  it('leaves the column on_duplicate optional, and prints the SQL that adds it', async () => {
+    const { connection, execute } = await databaseAt(4, driver);
+    const inbox = await inboxAt(connection);
+    await expectEveryOutcome(inbox);
+    const backend = await openBackend({ connection, inbox: true });
+    const { statements, ...versions } = await backend.schemaState();
+    expect(versions).toEqual({ present: 4, needed: 4 });
+    expect((await backend.diagnose()).filter(({ level }) => level === 'problem')).toEqual([]);
+    for (const statement of statements) await execute(statement);
+    await inbox.insert({ ...note('a'), on_duplicate: 'drop' });
+    expect(await backend.schemaState()).toEqual({ present: 5, needed: 4, statements: [] });
+  });
+
+  it('restores the column on_duplicate after a schema diff has dropped it', async () => {
+    const { connection, execute } = await databaseAt(0, driver);
+    await migrateSqlQueue(connection, { inbox: true });
+    await execute('alter table kinetis_queue_inbox drop column on_duplicate');
+    expect(await migrateSqlQueue(connection, { inbox: true })).toBe(5);
+    await execute('select on_duplicate from kinetis_queue_inbox');
+  });
+
+  it('does nothing in the file of version 5 if that of version 4 was left out', async () => {
+    const { connection, database, execute } = await databaseAt(3, driver);
+    for (const statement of MIGRATIONS[database.dialect.name][4].statements) await execute(statement);
+    expect(await migrateSqlQueue(connection)).toBe(3);
+  });
+
+  it("has the column on_duplicate after the application's own tool has run, and a worker has started", async () => {
+    const inbox = await inboxAt((await databaseAt(5, driver)).connection);
+    await expectConversion(inbox);
+    await inbox.insert({ ...note('b'), on_duplicate: 'drop' });
+    await inbox.ran(2);
   });
 
   it('comes through kinetisQueueSql() with a prefix, and keeps its rows when it runs again', async () => {
@@ -139,7 +174,7 @@ describe.runIf(isTested('postgres'))('the trigger of the inbox', () => {
     const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
     onTestFinished(() => warn.mockRestore());
     const owner = { ...connection, user, password: 'secret' };
-    expect(await migrateSqlQueue(owner, { inbox: true })).toBe(4);
+    expect(await migrateSqlQueue(owner, { inbox: true })).toBe(5);
     expect(warn.mock.calls).toEqual([[expect.stringContaining('plpgsql')]]);
     await expectConversion(await inboxAt(owner));
   });
@@ -149,6 +184,7 @@ describe.runIf(isTested('postgres'))('the trigger of the inbox', () => {
     const place = { schema: 'Shop', tablePrefix: 'shop_' };
     await execute('create schema "Shop"');
     await migrateSqlQueue(connection, { ...place, inbox: true });
+    await execute('select on_duplicate from "Shop".shop_inbox');
     const { dialect } = await openDatabase({ connection, ...place });
     await expectNotification(
       await openProducer(connection, '"Shop".shop_inbox'),

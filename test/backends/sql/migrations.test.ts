@@ -24,7 +24,7 @@ class CreateUsers extends Migration {
 describe('migrations of the sql backend', () => {
   it('make this schema', async () => {
     const orm = await openOrm(await temporaryFile());
-    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(4);
+    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(5);
     expect(await schemaOf(orm)).toMatchSnapshot();
   });
 
@@ -69,7 +69,7 @@ describe('migrations of the sql backend', () => {
     for (const { statements } of kinetisQueueSql('sqlite', { inbox: true })) {
       for (const statement of statements) await orm.em.getConnection().execute(statement, [], 'run');
     }
-    expect(await migrateSqlQueue(orm)).toBe(4);
+    expect(await migrateSqlQueue(orm)).toBe(5);
     expect((await backend.count('mail')).ready).toBe(1);
   });
 

@@ -74,7 +74,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
 
   it('make this schema', async () => {
     const orm = await openServerOrm(driver, await newDatabase(driver));
-    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(4);
+    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(5);
     expect(await schemaLines(orm, dialect)).toMatchSnapshot();
   });
 
@@ -82,7 +82,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     const database = await newDatabase(driver);
     const orms = await Promise.all([1, 2, 3].map(() => openServerOrm(driver, database)));
     const versions = await Promise.all(orms.map((orm) => migrateSqlQueue(orm, { inbox: true })));
-    expect(versions).toEqual([4, 4, 4]);
+    expect(versions).toEqual([5, 5, 5]);
     const orm = await openServerOrm(driver, database);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(await migratedOrm(), dialect));
   });
@@ -103,7 +103,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     });
     await orm.getMigrator().up();
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
-    expect(await migrateSqlQueue(orm)).toBe(4);
+    expect(await migrateSqlQueue(orm)).toBe(5);
     expect(await orm.getMigrator().getPendingMigrations()).toEqual([]);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
   });
@@ -134,7 +134,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     for (const { statements } of kinetisQueueSql(dialect, { inbox: true })) {
       for (const statement of statements) await orm.em.getConnection().execute(statement);
     }
-    expect(await migrateSqlQueue(orm)).toBe(4);
+    expect(await migrateSqlQueue(orm)).toBe(5);
     expect((await backend.count('mail')).ready).toBe(1);
     expect(await schemaLines(orm, dialect)).toEqual(before);
   });

@@ -52,7 +52,7 @@ function whenMissing(statement: string): string | null {
   where indrelid = to_regclass('${indexed}') and relname = '${index.toLowerCase()}'
 )`;
   }
-  const [, altered] = /^alter table (.+)\s+add column if not exists/.exec(statement) ?? [];
+  const [, altered] = /^alter table (?:if exists )?(.+)\s+add column if not exists/.exec(statement) ?? [];
   if (altered === undefined) return null;
   const columns = [...statement.matchAll(/add column if not exists (\w+)/g)].map(([, name]) => `'${name}'`);
   return `(

@@ -218,6 +218,9 @@ export abstract class SqlDialect<Name extends string = never> {
   /** Adds the columns of version 3 if they are missing, where a migration could not do that and stay repeatable. */
   addGroupColumns?(session: SqlSession): Promise<void>;
 
+  /** The same for the inbox's column of version 5. The table must exist. */
+  addInboxColumn?(session: SqlSession): Promise<void>;
+
   /** Returns a warning about a setting that the application should change. */
   checkSettings?(session: SqlSession): Promise<Finding | null>;
 

@@ -8,6 +8,7 @@ import {
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import type { INBOX_STATEMENTS } from '../inbox/statements.generated.js';
 import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, insertOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { storedStackOf } from '../stored-stack.js';
@@ -35,6 +36,7 @@ const JOBS_PER_INSERT = 50;
 export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   readonly classify = classifySqlite;
   declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
+  declare readonly inboxSql: NamedStatements<keyof typeof INBOX_STATEMENTS.sqlite>;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     super('sqlite', SQLITE_STATEMENTS, tables, retention);
@@ -168,6 +170,17 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     await session.atomically(async () => {
       if (await arePresent()) return;
       for (const statement of [addName, addState, addIndex]) await run(session, statement);
+    });
+  }
+
+  async hasInboxColumn(session: SqlSession): Promise<boolean> {
+    return (await first(session, this.inboxSql.findOnDuplicate)) !== null;
+  }
+
+  override async addInboxColumn(session: SqlSession): Promise<void> {
+    if (await this.hasInboxColumn(session)) return;
+    await session.atomically(async () => {
+      if (!(await this.hasInboxColumn(session))) await run(session, this.inboxSql.addOnDuplicate);
     });
   }
 

@@ -4,7 +4,7 @@ import { first, isTrue, type NamedStatements, run } from '../dialects/statement.
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { INBOX_STATEMENTS } from './statements.generated.js';
 
-export type InboxStatements = NamedStatements<keyof typeof INBOX_STATEMENTS.sqlite>;
+export type InboxStatements = NamedStatements<keyof (typeof INBOX_STATEMENTS)[keyof typeof INBOX_STATEMENTS]>;
 
 /** No class has an argument of this name. So every version redacts the row in its displays, and none can run it as a job. */
 const ARGUMENT = 'inbox row';
@@ -41,7 +41,9 @@ export async function returnToInbox(
     const found = await first(session, sql.readFailedRow, { seq: Number(row['seq']) });
     if (found === null) continue;
     const { args } = JSON.parse(String(found['body'])) as { args: { [ARGUMENT]: InboxColumns } };
-    await run(session, sql.insertRow, { ...args[ARGUMENT] });
+    // A row that version 0.5.0 has failed lacks `onDuplicate`.
+    const columns = args[ARGUMENT];
+    await run(session, typeof columns.onDuplicate === 'string' ? sql.insertRowWithPolicy : sql.insertRow, { ...columns });
     copied.push(row);
   }
   return copied;

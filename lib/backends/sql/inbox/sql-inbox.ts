@@ -15,7 +15,7 @@ import {
 import { within } from '../../../internal/deadline.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, run, type Values } from '../dialects/statement.js';
+import { all, first, run, textList, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { FailedJobsPruner } from '../failed-jobs-pruner.js';
 import { numberOrNull, textOrNull } from '../groups/group-row.js';
@@ -157,6 +157,8 @@ export class SqlInbox implements InboxTable {
     for (const { times, rows } of postponed.values())
       await run(session, dialect.inboxSql.postponeRows, { ...idList(rows), ...times });
     if (removed.length > 0) await run(session, dialect.inboxSql.removeRows, idList(removed));
+    const pushed = outcomes.flatMap((each) => (each.action === 'push' ? each.row : []));
+    await removeOvertaken(session, dialect, pushed);
   }
 
   #run<T>(work: Work<T>): Promise<T> {
@@ -191,6 +193,27 @@ async function lockPrefix(
   return rows;
 }
 
+/**
+ * Deletes the postponed rows that a later row has replaced. Row A may wait for a deploy while row B, which has the same key, is
+ * pushed. The push of A would then replace the job of B, and the older change would win.
+ */
+async function removeOvertaken(session: SqlSession, { inboxSql }: SqlDialect, pushed: readonly InboxRow[]): Promise<void> {
+  const replacements = pushed.filter(({ columns }) => columns.onDuplicate === 'replace' && columns.uniqueKey !== null);
+  if (replacements.length === 0) return;
+  const lastIds = new Map(
+    replacements.map(({ id, columns: { name, queue, uniqueKey } }) => [JSON.stringify([name, queue, uniqueKey]), BigInt(id)]),
+  );
+  const postponed = await all(session, inboxSql.listPostponedRows, {
+    ...nameList([...new Set(replacements.map(({ columns }) => columns.name))]),
+    ...textList([...new Set(replacements.map(({ columns }) => String(columns.uniqueKey)))]),
+  });
+  const overtaken = postponed.flatMap(({ id, name, queue, unique_key: key }) => {
+    const lastId = lastIds.get(JSON.stringify([name, queue, key]));
+    return lastId !== undefined && BigInt(String(id)) < lastId ? { id: String(id) } : [];
+  });
+  if (overtaken.length > 0) await run(session, inboxSql.removeRows, idList(overtaken));
+}
+
 /** The server copies the arguments of a row that fits into no envelope. Version 0 keeps them from being decoded as one. */
 async function storeFailure(
   session: SqlSession,
@@ -218,7 +241,7 @@ function nameList(names: readonly string[]): Values {
 }
 
 /** Ids are strings, because a producer can choose one that a number cannot hold. */
-function idList(rows: readonly ListedRow[]): Values {
+function idList(rows: readonly Pick<ListedRow, 'id'>[]): Values {
   const ids = rows.map(({ id }) => id);
   return { ids, given: `[${ids.join()}]` };
 }
@@ -242,6 +265,7 @@ function inboxRowOf(row: SqlRow): InboxRow {
       priority: textOrNull(row['priority']),
       uniqueKey: textOrNull(row['unique_key']),
       metadata: textOrNull(row['metadata']),
+      onDuplicate: textOrNull(row['policy']),
     },
   };
 }

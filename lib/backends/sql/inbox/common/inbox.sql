@@ -34,10 +34,20 @@ from kinetis_queue_inbox where id = /*if postgresql sqlite: :id */ /*if mysql: c
 select body from kinetis_queue_failed_jobs where seq = :seq and v > 0;
 
 -- name: insertRow
--- Puts a failed row back. runAt: seconds since 1970.
-insert into kinetis_queue_inbox (name, args, queue, priority, unique_key, metadata, run_at)
+-- Puts a failed row back. runAt: seconds since 1970. Only the variant needs the column on_duplicate.
+insert into kinetis_queue_inbox (name, args, queue, priority, unique_key, metadata, run_at /*if with policy: , on_duplicate */)
 values (
   :name, :args, :queue, :priority, :uniqueKey, :metadata,
   /*if postgresql: to_timestamp(:runAt) */ /*if mysql: from_unixtime(:runAt) */
-  /*if sqlite: datetime(:runAt, 'unixepoch', 'subsec') */
+  /*if sqlite: datetime(:runAt, 'unixepoch', 'subsec') */ /*if with policy: , :onDuplicate */
 );
+
+-- name: listPostponedRows
+-- Returns the postponed rows that have one of the names and one of the keys. It reads all postponed rows of those names.
+select
+  /*if postgresql: id, name */ /*if mysql: cast(id as char) as id, rtrim(name) as name */
+  /*if sqlite: cast(id as text) as id, name */, queue, unique_key
+from kinetis_queue_inbox /*if sqlite: indexed by kinetis_queue_inbox_name */ /*if mysql: force index (kinetis_queue_inbox_name) */
+where name /*if postgresql: = any ((select :names::text[])::text[]) */ /*if mysql: in (:names) */
+  /*if sqlite: in (select value from json_each(:givenNames) as given) */
+  and retry_at > 0 and kinetis_is_given(unique_key);
