@@ -1,4 +1,5 @@
 // The table into which other programs insert jobs. Only the SQL backend has one, and this is not a public API.
+import type { Finding } from './diagnosis.js';
 import type { QueueBackend } from './queue-backend.js';
 import type { Failure } from './settlement.js';
 
@@ -85,7 +86,7 @@ export interface InboxTable {
   /**
    * Locks the listed rows up to the first one that is gone or locked, so no row can overtake an earlier one. It then applies the
    * outcomes of `decide` and commits them together with whatever `decide` has pushed in `transaction`. It may call `decide` again
-   * after a rollback.
+   * after a rollback. If the database does not delete a row, it commits nothing and rejects.
    */
   take<Outcome extends RowOutcome>(
     rows: readonly ListedRow[],
@@ -95,6 +96,11 @@ export interface InboxTable {
   postpone(rows: readonly ListedRow[], ms: number): Promise<void>;
   /** Call the returned function if the poll leaves no row with these names. It waits until there may be new ones. */
   beforePoll(names: readonly string[]): (signal: AbortSignal) => Promise<void>;
+  /**
+   * Names the policies of the table, or returns null if it has no row-level security. With a `problem`, this user can convert no
+   * row. With a `warning`, it may miss some.
+   */
+  checkRowSecurity(): Promise<Finding | null>;
   /** Reads all waiting rows. */
   count(): Promise<readonly InboxCounts[]>;
 }

@@ -49,6 +49,7 @@ export const NOT_RUN: Record<string, string[]> = {
     'sampleJobs',
     'unlockedJobs',
     'jobVersions',
+    'inboxPolicies',
   ],
   'It lists or counts jobs for an operator, or for the getters of the BullMQ classes.': [
     'browseReady',
@@ -76,6 +77,9 @@ export const NOT_RUN: Record<string, string[]> = {
     'groups/bodyStarts',
     'groups/readJobs',
     'lua/overrideLimits',
+  ],
+  'It runs only for a row of the inbox that replaces, and reads only postponed rows.': [
+    'inbox/listPostponedRows',
   ],
   'It runs only under an old snapshot, which has its own test.': [
     'firstReady',

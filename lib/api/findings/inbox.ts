@@ -1,6 +1,12 @@
 import { ok, warning } from '../../contract/findings.js';
 import { settingOf } from '../../contract/index.js';
-import { countInbox, describeRows, failedRowsNote, sumOfRows } from '../../features/inbox/index.js';
+import {
+  checkInboxSecurity,
+  countInbox,
+  describeRows,
+  failedRowsNote,
+  sumOfRows,
+} from '../../features/inbox/index.js';
 import { outboxOf } from '../../features/outbox/index.js';
 import type { HealthFinding, Scope } from './finding.js';
 
@@ -10,12 +16,20 @@ const FIX =
   'watches the row\'s queue, or "default" if it has none. A lock can also hold rows back. Look for inbox.postponed and ' +
   "inbox.failing in the workers' logs";
 
+type InboxScope = Pick<Scope, 'connection' | 'named' | 'waitedSeconds'>;
+
+export async function checkInbox(scope: InboxScope): Promise<HealthFinding[]> {
+  const [findings, security] = await Promise.all([checkRows(scope), checkInboxSecurity(scope.connection)]);
+  if (security === null) return findings;
+  const hasLateRows = findings.some(({ level }) => level !== 'ok');
+  // The policies may hold back the workers although they do not restrict this user, such as the table's owner.
+  if (security.level === 'ok') return hasLateRows ? [...findings, { ...security, cause: 'inbox' }] : findings;
+  // A count that the policies may have cut short is no good news.
+  return [{ ...security, cause: 'inbox' }, ...(hasLateRows ? findings : [])];
+}
+
 /** Each queue gets its own finding, because a user of the dashboard may see only some queues. */
-export async function checkInbox({
-  connection,
-  named,
-  waitedSeconds,
-}: Pick<Scope, 'connection' | 'named' | 'waitedSeconds'>): Promise<HealthFinding[]> {
+async function checkRows({ connection, named, waitedSeconds }: InboxScope): Promise<HealthFinding[]> {
   const inbox = await countInbox(connection, named);
   if (inbox === null) return [];
   const total = `on "${inbox.connection}" has ${describeRows(inbox)}`;

@@ -87,6 +87,9 @@ export function translateError(error: unknown, action: string): unknown {
 }
 
 function grantHintFor(cause: unknown): string {
+  // PostgreSQL uses the same code for a missing grant, and translates its messages.
+  if (Object(cause).routine === 'ExecWithCheckOptions')
+    return "The table's row-level security rejected the row. Give that user a policy that accepts it.";
   const grant = missingGrantOf(cause);
   if (grant === null) return 'Grant the permissions that docs/backends/sql.md lists.';
   return `Grant ${grant} to that user. docs/backends/sql.md lists the permissions of each role.`;

@@ -38,7 +38,7 @@ import {
   type QueueConnection,
 } from '../../queue/index.js';
 import { postponementSeconds } from '../../worker/delivery/postponements.js';
-import { jobOfArgs, parseColumn } from './row-arguments.js';
+import { jobOfArgs, mayBeEncodedTwice, parseColumn } from './row-arguments.js';
 
 const MAX_NAME_LENGTH = 255;
 
@@ -60,6 +60,7 @@ export interface ConversionRules {
   readonly graceMs: number;
   /** Throws if the inbox cannot reach the job's connection. */
   connectionOf(definition: JobDefinition): QueueConnection;
+  warnOnce(message: string): void;
 }
 
 export function convertRow(row: InboxRow, transaction: unknown, rules: ConversionRules): Conversion {
@@ -132,6 +133,12 @@ function pushOf(
   if (options.queue !== undefined && connection.stagingQueues.has(options.queue))
     throw invalid('queue is the name of an outbox. Name the queue in which the job should run.');
   const job = jobOfArgs(definition, row.columns.args);
+  if (mayBeEncodedTwice(definition, job)) {
+    connection.warnOnce(
+      `A row of the inbox for ${definition.name} has args that look encoded twice, so the job's data is a string that holds ` +
+        'JSON. The job runs with that string. Encode args only once. If a string is intended, say so in a schema for the job.',
+    );
+  }
   return asOfInsert(row, checkPush({ job, definition, options, call: 'push()' }, connection));
 }
 

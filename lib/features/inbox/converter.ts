@@ -1,4 +1,9 @@
-import type { InboxPage, InboxTable, ListedRow } from '../../contract/index.js';
+import {
+  type InboxPage,
+  type InboxTable,
+  type ListedRow,
+  QueueConfigurationException,
+} from '../../contract/index.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { inParts, MAX_REQUEST_LENGTH } from '../../queue/index.js';
@@ -10,6 +15,8 @@ import { RowBatches } from './row-batches.js';
 const PAGE_SIZE = { first: 50, largest: 1_000 };
 /** How often a worker checks for postponed rows and unknown names. */
 const DUE_INTERVAL_MS = 900;
+/** How often it checks whether row-level security hides rows from it. */
+const SECURITY_INTERVAL_MS = 10_000;
 /** The pauses of a worker that keeps losing the rows to another. */
 const CONTENTION_BACKOFF = { firstMs: 20, longestMs: 2_000, jitter: true };
 const OUTAGE_BACKOFF = { firstMs: 100, longestMs: 5_000, jitter: true };
@@ -34,6 +41,7 @@ export class Converter {
   readonly #reports = new InFlight();
   #pageSize = PAGE_SIZE.first;
   #nextDueCheckAt = 0;
+  #nextSecurityCheckAt = 0;
 
   constructor(table: InboxTable, rules: ConversionRules, worker: ConvertingWorker) {
     this.#table = table;
@@ -76,6 +84,7 @@ export class Converter {
     const { graceMs } = this.#rules;
     const names = this.#names;
     if (names.length === 0) return 'idle';
+    await this.#checkRowSecurity();
     const progress = await this.#convertPage(await this.#table.listNew(names, this.#pageSize));
     if (progress === 'contended' || performance.now() < this.#nextDueCheckAt) return progress;
     // The search for unknown names would read a backlog of known ones.
@@ -88,13 +97,28 @@ export class Converter {
     return progress;
   }
 
+  /** A row that a policy hides looks like no row, and one that it does not let a worker lock looks like that of another worker. */
+  async #checkRowSecurity(): Promise<void> {
+    if (performance.now() < this.#nextSecurityCheckAt) return;
+    const finding = await this.#table.checkRowSecurity();
+    if (finding !== null && finding.level !== 'ok') {
+      const text = `The ${finding.message}. To fix it, ${finding.mend}.`;
+      if (finding.level === 'problem') throw new QueueConfigurationException(text);
+      this.#rules.warnOnce(`Rows may stay in the inbox. ${text}`);
+    }
+    this.#nextSecurityCheckAt = performance.now() + SECURITY_INTERVAL_MS;
+  }
+
   async #convertPage({ rows, hasMore }: InboxPage): Promise<Progress> {
     if (rows.length === 0) return 'idle';
     const nextSize = hasMore ? Math.min(4 * this.#pageSize, PAGE_SIZE.largest) : PAGE_SIZE.first;
     this.#pageSize = PAGE_SIZE.first;
     const batches = new RowBatches(this.#table, this.#rules, {
       committed: (conversions) => this.#report(conversions),
-      blocked: (row, job, error) => this.#logPostponed(row, job, error),
+      blocked: (row, job, error) => {
+        this.#nextSecurityCheckAt = 0;
+        this.#logPostponed(row, job, error);
+      },
     });
     const parts = inParts(rows, { maxSize: MAX_REQUEST_LENGTH, sizeOf: ({ bytes }) => bytes });
     for (const part of parts) {

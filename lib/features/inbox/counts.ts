@@ -1,5 +1,6 @@
 // What the operator's tools know about the rows that wait in an inbox.
 import {
+  type Finding,
   FROM_ENVIRONMENT,
   GIVEN_FEATURES,
   type InboxCounts,
@@ -40,11 +41,9 @@ export async function countInbox(
   connection: QueueConnection,
   named?: readonly string[],
 ): Promise<InboxStatus | null> {
-  const { name, backend } = outboxOf(connection) ?? connection;
-  const table = inboxTableOf(backend);
-  if (table === null) return null;
-  const option = table.isEnabled ? 'on' : withoutOption.get(table);
-  if (option === undefined) return null;
+  const found = visibleInboxOf(connection);
+  if (found === null) return null;
+  const { name, table, option } = found;
   const all = await table.count().catch((error: unknown) => {
     if (option === 'on' || !isNotSetUp(error)) throw error;
     return [];
@@ -61,6 +60,24 @@ export async function countInbox(
     oldestSeconds: queues[0]?.oldestSeconds ?? null,
     queues,
   };
+}
+
+/** See `InboxTable.checkRowSecurity()`. It does not depend on the count, from which the policies may hide every row. */
+export async function checkInboxSecurity(connection: QueueConnection): Promise<Finding | null> {
+  const found = visibleInboxOf(connection);
+  if (found === null || found.option === 'off') return null;
+  return found.table.checkRowSecurity().catch((error: unknown) => {
+    if (found.option === 'on' || !isNotSetUp(error)) throw error;
+    return null;
+  });
+}
+
+function visibleInboxOf(connection: QueueConnection) {
+  const { name, backend } = outboxOf(connection) ?? connection;
+  const table = inboxTableOf(backend);
+  if (table === null) return null;
+  const option: InboxStatus['option'] | undefined = table.isEnabled ? 'on' : withoutOption.get(table);
+  return option === undefined ? null : { name, table, option };
 }
 
 export function sumOfRows(counts: readonly InboxCounts[]): Omit<InboxCounts, 'queue'> {

@@ -50,6 +50,7 @@ export class Inbox implements WorkerFeature {
       registry: worker.registry,
       graceMs: Math.ceil(worker.options.schemaGraceSeconds * 1_000),
       connectionOf: (definition: JobDefinition) => this.#connectionOf(definition),
+      warnOnce: (message: string) => this.#connection.warnOnce(message),
     };
     return new Converter(table, rules, worker);
   }

@@ -16,6 +16,10 @@ import { FIELD_NAME, storedFormOf, withExactNumbers } from './row-values.js';
 /** An integer that may be too large for a number. Without one, a value such as 1e21 is meant as it is. */
 const LONG_INTEGER = /(?<![\d."])\d{16,}(?![\d.eE])/;
 
+/** The start and the end of a JSON object or array. A text such as "[urgent] Call Ada" or "{name}" matches neither. */
+const JSON_START = /^\s*(?:\{\s*["}]|\[\s*(?:["{[\]\d-]|true|false|null))/;
+const JSON_END = /[}\]]$/;
+
 /** The error of `JSON.parse()` is not passed on, because it quotes the text. */
 export function parseColumn(column: string, text: string): WireValue {
   if (nestsDeeperThan(text, MAX_BODY_LEVELS))
@@ -44,8 +48,20 @@ export function jobOfArgs(definition: JobDefinition, text: string | null): Pusha
     return new target(...plans.map((plan) => decode(plan, 'args', given, mayBeRounded)));
   } catch (error) {
     if (isWireObject(given) || !(error instanceof JobReconstructionException)) throw error;
-    throw new InvalidQueueArgumentException(error.message);
+    const hint = holdsJson(given) ? ' Check that args is not encoded twice.' : '';
+    throw new InvalidQueueArgumentException(error.message + hint);
   }
+}
+
+/** Whether a job that accepts any data has got a string that holds JSON. A schema that accepts it shows that it is intended. */
+export function mayBeEncodedTwice({ origin, args: [plan] }: JobDefinition, job: PushableJob): boolean {
+  return origin === 'defineJob' && plan?.codec.schema === undefined && holdsJson(Reflect.get(job, 'data'));
+}
+
+/** The string is not parsed, because its content may be too large for the heap. It may have been encoded more often still. */
+function holdsJson(value: unknown): boolean {
+  if (typeof value !== 'string') return false;
+  return /^"[\\"]*[{[]/.test(value) || (JSON_START.test(value) && JSON_END.test(value.trimEnd().slice(-1)));
 }
 
 function argumentsOf(plans: readonly ArgumentPlan[], given: WireValue, mayBeRounded: boolean): unknown[] {

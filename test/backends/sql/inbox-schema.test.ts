@@ -62,7 +62,11 @@ it(
     const names = (options) =>
       kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
     expect(names('shop_')).toHaveLength(3);
-    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([...names('shop_'), expect.any(String), expect.any(String)]);
+    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([
+      ...names('shop_'),
+      expect.any(String),
+      expect.any(String),
+    ]);
   },
 );
 

@@ -141,7 +141,9 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
     const schema = isPostgres ? 'Shop' : await newDatabase(driver);
     if (isPostgres) await query('create schema "Shop"');
     const place = isPostgres ? { url: `${url}?schema=Shop` } : { url, schema };
-    const { statements } = await (await openBackend({ ...place, tablePrefix: 'shop_', inbox: true })).schemaState();
+    const { statements } = await (
+      await openBackend({ ...place, tablePrefix: 'shop_', inbox: true })
+    ).schemaState();
     await runAll(query, [...statements, ...statements]);
     expect(await query(`select group_name from ${isPostgres ? '"Shop"' : schema}.shop_jobs`)).toEqual([]);
     expect(await query(`select on_duplicate from ${isPostgres ? '"Shop"' : schema}.shop_inbox`)).toEqual([]);

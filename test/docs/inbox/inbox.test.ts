@@ -5,9 +5,19 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, test } from 'vitest';
 import { Arg, defineJob, Job } from '../../../lib/index.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
 import { commandLine } from '../../cli/support/command-line.js';
-import { DATABASES, openInbox } from '../../features/inbox/inbox-fixture.js';
+import {
+  DATABASES,
+  inboxAt,
+  newRole,
+  openInbox,
+  openProducer,
+  openSecuredInbox,
+} from '../../features/inbox/inbox-fixture.js';
 import { isTested } from '../../support/servers.js';
+import { driverNamed } from '../../support/sql/servers.js';
+import { databaseAt } from '../../support/sql/state.js';
 import { toJavaScript } from '../../support/to-javascript.mjs';
 import { codeBlocks, matches } from '../pages.js';
 import { RemindCustomer, SendInvoice } from './billing.jobs.js';
@@ -39,6 +49,49 @@ test.runIf(isTested('postgres'))('psql pushes an invoice, and a reminder for eac
   ]);
   await inbox.emptied();
   expect(await app.queue.counts('default')).toMatchObject({ ready: 0, delayed: 1 });
+});
+
+describe.runIf(isTested('postgres'))('on PostgreSQL', () => {
+  test('the trigger that replaces turns a burst of changes into one job', async () => {
+    const inbox = await openInbox('postgres', { stateStore: true });
+    await inbox.query('create table products as select 7 as id, 0 as price');
+    await inbox.query(example('replace'));
+    await inbox.query('update products set price = 1; update products set price = 2');
+    const { queue } = await inbox.work([defineJob('ReindexProduct')]);
+    await inbox.emptied();
+    await (await queue.find('reindex-7')).result();
+    expect(await inbox.ran(1)).toMatchObject([{ data: { productId: 7 } }]);
+  });
+
+  test('the policy lets a worker convert rows', async () => {
+    const { owner, worker, role } = await openSecuredInbox();
+    await owner.query(example('policy').replace('queue_worker', role));
+    await owner.insert({ name: 'SendInvoice', args: { orderId: 1 } });
+    const { admin } = await worker.work([SendInvoice]);
+    expect(await worker.ran(1)).toStrictEqual([new SendInvoice(1)]);
+    expect((await admin.findings()).filter(({ cause }) => cause === 'inbox')).toEqual([]);
+  });
+
+  test("Supabase's trigger pushes for a web client, which cannot use the inbox itself", async () => {
+    // Roles belong to the whole server, so each has a name of its own. As on Supabase, the owner is no superuser.
+    const [owner, anon, authenticated] = [await newRole(), await newRole(), await newRole()];
+    const { connection, execute } = await databaseAt(0, driverNamed('postgresql'));
+    await execute(`create schema queue authorization ${owner}; grant create on schema public to ${owner}`);
+    const asOwner = { ...connection, user: owner, password: 'secret' };
+    await migrateSqlQueue(asOwner, { schema: 'queue', inbox: true });
+    const inbox = await inboxAt(asOwner, { schema: 'queue' }, 'queue.kinetis_queue_inbox');
+    await inbox.query(`
+      alter table queue.kinetis_queue_inbox enable row level security;
+      create table public.orders (id integer); grant insert on public.orders to ${authenticated}`);
+    await inbox.query(example('supabase').replace('anon, authenticated', `${anon}, ${authenticated}`));
+    await inbox.work([SendInvoice]);
+
+    const client = await openProducer({ ...asOwner, user: authenticated }, 'queue.kinetis_queue_inbox');
+    await client.query('insert into orders values (1)');
+
+    expect(await inbox.ran(1)).toStrictEqual([new SendInvoice(1)]);
+    await expect(client.insert({ name: 'SendInvoice' })).rejects.toMatchObject({ code: '42501' });
+  });
 });
 
 // It needs no server, but the fast tier must run without Python.

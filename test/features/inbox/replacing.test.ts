@@ -97,18 +97,21 @@ describeOnEachDatabase('a worker that runs during the migration', (driver) => {
   });
 });
 
-it.for(SERVERS)('on %s, a replacement keeps its place next to a row whose key is locked', async (database) => {
-  const inbox = await openInbox(database, WITH_STATE);
-  const slow = await openProducer(inbox.connection);
-  const { queue } = await inbox.work([Reindex], { queues: ['other'] });
-  await slow.query('begin');
-  await queue.push(new Reindex({}), { uniqueKey: 'locked', transaction: slow.client });
-  await inbox.insert(change(0, { unique_key: 'locked', on_duplicate: null }), change(1), change(2));
-  await waitFor('the replacements', async () => (await inbox.waiting()) === 1);
-  await slow.query('rollback');
-  await inbox.query('delete from kinetis_queue_inbox');
-  expect(await runAll(inbox)).toEqual([2]);
-});
+it.for(SERVERS)(
+  'on %s, a replacement keeps its place next to a row whose key is locked',
+  async (database) => {
+    const inbox = await openInbox(database, WITH_STATE);
+    const slow = await openProducer(inbox.connection);
+    const { queue } = await inbox.work([Reindex], { queues: ['other'] });
+    await slow.query('begin');
+    await queue.push(new Reindex({}), { uniqueKey: 'locked', transaction: slow.client });
+    await inbox.insert(change(0, { unique_key: 'locked', on_duplicate: null }), change(1), change(2));
+    await waitFor('the replacements', async () => (await inbox.waiting()) === 1);
+    await slow.query('rollback');
+    await inbox.query('delete from kinetis_queue_inbox');
+    expect(await runAll(inbox)).toEqual([2]);
+  },
+);
 
 describe('on_duplicate', { tags: ['fast'] }, () => {
   it.for([
@@ -139,7 +142,10 @@ describe('on_duplicate', { tags: ['fast'] }, () => {
   it("replaces a broker's job if the state store is its outbox, and otherwise fails the row", async () => {
     const inbox = await openInbox();
     await inbox.insert(change(1), change(2));
-    const connectionsWith = (stateStore) => ({ default: memory({ outbox: 'db', stateStore }), db: inbox.backend() });
+    const connectionsWith = (stateStore) => ({
+      default: memory({ outbox: 'db', stateStore }),
+      db: inbox.backend(),
+    });
     const old = await inbox.work([Reindex], {}, connectionsWith(true));
     const operator = await inbox.connect();
     expect((await inbox.failed(operator, 2))[0].message).toContain("stateStore: 'db'");

@@ -305,6 +305,44 @@ describe('with several connections', () => {
   });
 });
 
+describe('arguments that were encoded twice', { tags: ['fast'] }, () => {
+  const twice = (value) => JSON.stringify(JSON.stringify(value, null, 1));
+
+  it('run as a string, with one warning for each class without a schema', async () => {
+    const names = ['ShipOrder', 'PackBoxes', 'EncodedThrice', 'PlainText'];
+    const jobs = [...names.map((name) => defineJob(name)), defineJob('WithSchema', { schema: v.string() })];
+    const rows = [
+      { name: 'ShipOrder', args: twice({ id: SECRET }) },
+      { name: 'ShipOrder', args: twice({}) },
+      { name: 'PackBoxes', args: twice([1, 2]) },
+      { name: 'EncodedThrice', args: JSON.stringify(twice({ id: 1 })) },
+      { name: 'WithSchema', args: twice({ id: 1 }) },
+      ...['[urgent] Call [Ada]', '{name}', '[1] is a note', '42'].map((text) => ({
+        name: 'PlainText',
+        args: `"${text}"`,
+      })),
+    ];
+    const inbox = await openInbox();
+    await inbox.insert(...rows);
+    await inbox.work(jobs);
+    expect((await inbox.ran(rows.length)).map(({ data }) => data)).toEqual(
+      rows.map(({ args }) => JSON.parse(args)),
+    );
+    const warnings = inbox.logs
+      .map((entry) => JSON.stringify(entry))
+      .filter((text) => text.includes('twice'));
+    expect(warnings).toEqual(names.slice(0, 3).map((name) => expect.stringContaining(name)));
+    expect(warnings.join()).not.toContain(SECRET);
+  });
+
+  it('fail with a hint if the schema rejects them', async () => {
+    const inbox = await openInbox();
+    await inbox.insert({ name: 'Ship', args: twice({ id: 1 }) });
+    const app = await inbox.work([defineJob('Ship', { schema: v.object({ id: v.number() }) })]);
+    expect(await inbox.failed(app)).toMatchObject([{ message: expect.stringContaining('twice') }]);
+  });
+});
+
 describe('in a Nest application', { tags: ['fast'] }, () => {
   @Injectable()
   class Listeners {

@@ -11,7 +11,12 @@ import {
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { encodeGroup } from '../groups/group-row.js';
 import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
-import { type InboxStatements, isInboxRow, returnToInbox } from '../inbox/failed-rows.js';
+import {
+  failedRowNotDeleted,
+  type InboxStatements,
+  isInboxRow,
+  returnToInbox,
+} from '../inbox/failed-rows.js';
 import { INBOX_STATEMENTS } from '../inbox/statements.generated.js';
 import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
@@ -218,7 +223,7 @@ export abstract class SqlDialect<Name extends string = never> {
   /** Adds the columns of version 3 if they are missing, where a migration could not do that and stay repeatable. */
   addGroupColumns?(session: SqlSession): Promise<void>;
 
-  /** The same for the inbox's column of version 5. The table must exist. */
+  /** The same for the inbox's column of version 5, if there is an inbox. */
   addInboxColumn?(session: SqlSession): Promise<void>;
 
   /** Returns a warning about a setting that the application should change. */
@@ -259,7 +264,9 @@ export abstract class SqlDialect<Name extends string = never> {
       const [rows, jobs] = [candidates.filter(isInboxRow), candidates.filter((row) => !isInboxRow(row))];
       const returned = await returnToInbox(session, this.inboxSql, rows);
       const requeued = await this.requeue(session, jobs);
-      await run(session, this.sql.removeFailed, seqList(seqsOf([...returned, ...requeued])));
+      const moved = [...returned, ...requeued];
+      const removed = await run(session, this.sql.removeFailed, seqList(seqsOf(moved)));
+      if (returned.length > 0 && removed < moved.length) throw failedRowNotDeleted();
       const retried = [...rows, ...requeued];
       const ids = retried.map((row) => String(row['id']));
       return { ids, queues: queuesOf(retried), duplicates: failed.length - retried.length };

@@ -173,14 +173,16 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     });
   }
 
-  async hasInboxColumn(session: SqlSession): Promise<boolean> {
-    return (await first(session, this.inboxSql.findOnDuplicate)) !== null;
+  /** Returns null if there is no inbox. */
+  async hasInboxColumn(session: SqlSession): Promise<boolean | null> {
+    const present = (await first(session, this.inboxSql.findOnDuplicate))?.['present'] ?? null;
+    return present === null ? null : isTrue(present);
   }
 
   override async addInboxColumn(session: SqlSession): Promise<void> {
-    if (await this.hasInboxColumn(session)) return;
+    if ((await this.hasInboxColumn(session)) !== false) return;
     await session.atomically(async () => {
-      if (!(await this.hasInboxColumn(session))) await run(session, this.inboxSql.addOnDuplicate);
+      if ((await this.hasInboxColumn(session)) === false) await run(session, this.inboxSql.addOnDuplicate);
     });
   }
 

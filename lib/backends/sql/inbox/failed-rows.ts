@@ -1,5 +1,11 @@
 // How a row of the inbox is stored as a failed job, and how a retry puts it back.
-import type { InboxColumns, InboxRow, JobBody, RowFailure } from '../../../contract/index.js';
+import {
+  type InboxColumns,
+  type InboxRow,
+  type JobBody,
+  QueueConfigurationException,
+  type RowFailure,
+} from '../../../contract/index.js';
 import { first, isTrue, type NamedStatements, run } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { INBOX_STATEMENTS } from './statements.generated.js';
@@ -43,8 +49,18 @@ export async function returnToInbox(
     const { args } = JSON.parse(String(found['body'])) as { args: { [ARGUMENT]: InboxColumns } };
     // A row that version 0.5.0 has failed lacks `onDuplicate`.
     const columns = args[ARGUMENT];
-    await run(session, typeof columns.onDuplicate === 'string' ? sql.insertRowWithPolicy : sql.insertRow, { ...columns });
+    await run(session, typeof columns.onDuplicate === 'string' ? sql.insertRowWithPolicy : sql.insertRow, {
+      ...columns,
+    });
     copied.push(row);
   }
   return copied;
+}
+
+/** If the row were back in the inbox and still failed, each further retry would give another job. */
+export function failedRowNotDeleted(): Error {
+  return new QueueConfigurationException(
+    'The database did not delete a failed row of the inbox, so nothing was retried. Check that the row-level security and ' +
+      'the triggers of the table of failed jobs let this user delete.',
+  );
 }

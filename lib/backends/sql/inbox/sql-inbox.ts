@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import {
   type DueRowsQuery,
   ENVELOPE_VERSION,
+  type Finding,
   type InboxCounts,
   type InboxPage,
   type InboxRow,
@@ -26,6 +27,7 @@ import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
 import { bodyOfFailedRow } from './failed-rows.js';
+import { checkRowSecurity } from './row-security.js';
 
 /** What the trigger of migration 4 notifies. No queue can have this name. */
 const NOTIFICATION = ':inbox';
@@ -129,6 +131,10 @@ export class SqlInbox implements InboxTable {
     };
   }
 
+  checkRowSecurity(): Promise<Finding | null> {
+    return this.#run(checkRowSecurity);
+  }
+
   async count(): Promise<InboxCounts[]> {
     const rows = await this.#run((session, { inboxSql }) => all(session, inboxSql.countInbox));
     return rows.map((row) => ({
@@ -156,7 +162,7 @@ export class SqlInbox implements InboxTable {
     }
     for (const { times, rows } of postponed.values())
       await run(session, dialect.inboxSql.postponeRows, { ...idList(rows), ...times });
-    if (removed.length > 0) await run(session, dialect.inboxSql.removeRows, idList(removed));
+    await removeAll(session, dialect, removed);
     const pushed = outcomes.flatMap((each) => (each.action === 'push' ? each.row : []));
     await removeOvertaken(session, dialect, pushed);
   }
@@ -193,15 +199,36 @@ async function lockPrefix(
   return rows;
 }
 
+/** A policy, a rule or a trigger can skip a row without an error. If its job were committed, the row would give another. */
+async function removeAll(session: SqlSession, dialect: SqlDialect, rows: readonly InboxRow[]): Promise<void> {
+  if (rows.length === 0 || (await run(session, dialect.inboxSql.removeRows, idList(rows))) >= rows.length)
+    return;
+  const security = await checkRowSecurity(session, dialect);
+  const reason =
+    security === null || security.level === 'ok'
+      ? 'Look for a trigger or a rule on its table that skips deletions'
+      : `The ${security.message}. To fix it, ${security.mend}`;
+  throw new Error(`The database did not delete a row of the inbox, so its job was not pushed. ${reason}.`);
+}
+
 /**
  * Deletes the postponed rows that a later row has replaced. Row A may wait for a deploy while row B, which has the same key, is
  * pushed. The push of A would then replace the job of B, and the older change would win.
  */
-async function removeOvertaken(session: SqlSession, { inboxSql }: SqlDialect, pushed: readonly InboxRow[]): Promise<void> {
-  const replacements = pushed.filter(({ columns }) => columns.onDuplicate === 'replace' && columns.uniqueKey !== null);
+async function removeOvertaken(
+  session: SqlSession,
+  { inboxSql }: SqlDialect,
+  pushed: readonly InboxRow[],
+): Promise<void> {
+  const replacements = pushed.filter(
+    ({ columns }) => columns.onDuplicate === 'replace' && columns.uniqueKey !== null,
+  );
   if (replacements.length === 0) return;
   const lastIds = new Map(
-    replacements.map(({ id, columns: { name, queue, uniqueKey } }) => [JSON.stringify([name, queue, uniqueKey]), BigInt(id)]),
+    replacements.map(({ id, columns: { name, queue, uniqueKey } }) => [
+      JSON.stringify([name, queue, uniqueKey]),
+      BigInt(id),
+    ]),
   );
   const postponed = await all(session, inboxSql.listPostponedRows, {
     ...nameList([...new Set(replacements.map(({ columns }) => columns.name))]),

@@ -154,3 +154,17 @@ from ours left join pg_stat_activity using (pid)
 where granted
 order by coalesce(pid in (select pid from locks where not granted), false), xact_start nulls first
 limit 200;
+
+-- name: inboxPolicies
+-- Returns a row for each policy of the inbox, or one without a name if it has none. Without row-level security, it returns nothing.
+-- is_active: it applies to this user. command: r (select), a (insert), w (update), d (delete) or * (all).
+select
+  current_user::text as user_name, row_security_active(inbox.oid) as is_active,
+  has_table_privilege(inbox.oid, 'delete') as may_delete, polname::text as name, polcmd::text as command,
+  polpermissive as is_permissive, pg_get_expr(polqual, polrelid) as condition, pg_get_expr(polwithcheck, polrelid) as new_row_condition,
+  exists (
+    select from unnest(polroles) as role where case when role = 0 then true else pg_has_role(role, 'usage') end
+  ) as is_for_user
+from pg_class as inbox left join pg_policy on polrelid = inbox.oid
+where inbox.oid = to_regclass('kinetis_queue_inbox') and relrowsecurity
+order by polname;

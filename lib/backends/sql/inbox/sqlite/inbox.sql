@@ -43,8 +43,8 @@ from (select value as wanted, null as on_duplicate from json_each(:given)) as gi
 cross join kinetis_queue_inbox as inbox indexed by kinetis_queue_inbox_id on inbox.id = given.wanted;
 
 -- name: findOnDuplicate
--- Returns a row if the table has the column.
-select 1 from pragma_table_info('kinetis_queue_inbox') where name = 'on_duplicate';
+-- Returns whether the table has the column, or null if there is no table.
+select max(name = 'on_duplicate') as present from pragma_table_info('kinetis_queue_inbox');
 
 -- name: addOnDuplicate
 -- Adds the column that migration 0005 leaves to the queue.
