@@ -52,7 +52,7 @@ function hasMoreBrackets(text: string, max: number): boolean {
 }
 
 /** Returns the position of the string's closing quote, or the length of the text if there is none. */
-function endOfString(text: string, start: number): number {
+export function endOfString(text: string, start: number): number {
   for (let at = text.indexOf('"', start + 1); at !== -1; at = text.indexOf('"', at + 1)) {
     if (!isEscaped(text, at)) return at;
   }

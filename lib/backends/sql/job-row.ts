@@ -19,6 +19,7 @@ import { utf8Text } from '../../internal/utf8.js';
 import { isTrue } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { decodeGroup, encodeGroup, GROUP_READY, GROUP_TIMED, timedMs } from './groups/group-row.js';
+import { withRowVersion } from './inbox/failed-rows.js';
 import { readStoredStack } from './stored-stack.js';
 
 /** Identifies a delivery by its row and the random token that the reservation wrote there. */
@@ -214,7 +215,7 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
   return {
     id: String(row['id']),
     queue: String(row['queue']),
-    header: rawHeaderOf(row),
+    header: rawHeaderOf(withRowVersion(row)),
     body: decodeStoredBody(row['body']),
     failure: {
       cause: String(row['cause']) as FailureCause,

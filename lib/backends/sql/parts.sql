@@ -121,3 +121,13 @@ and /*if postgresql: name <> all ((select :names::text[])::text[]) */ /*if mysql
 -- A failed job that holds a row of the inbox. lib/backends/sql/inbox/failed-rows.ts writes its body. An oversized row has
 -- version 0, with which any other job would have failed as undecodable.
 (case when v = 0 then cause <> 'undecodable' else substr(body, 1, 11) = '{"inboxRow"' end)
+
+-- name: failedBody
+-- The body of a failed job, without the arguments of a large or an oversized row of the inbox. A few of those would fill the heap.
+case
+  when v = 0 and cause <> 'undecodable' then ''
+  when v = -1 and cause <> 'undecodable'
+    then /*if postgresql: split_part(body, chr(10), 1) */ /*if sqlite: substr(body, 1, instr(body, char(10)) - 1) */
+    /*if mysql: substring_index(body, char(10 using utf8mb4), 1) */
+  else body
+end

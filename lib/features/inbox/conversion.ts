@@ -5,6 +5,7 @@
 // | is valid                                 | push                                    | push       |
 // | has a name that this worker lacks        | stays free for a worker with the class  | fail       |
 // | has arguments that do not fit the class  | postpone                                | fail       |
+// | fits only into a less busy heap          | postpone                                | fail       |
 // | is wrong in any other way                | fail                                    | fail       |
 import {
   type FailureCause,
@@ -39,6 +40,7 @@ import {
 } from '../../queue/index.js';
 import { postponementSeconds } from '../../worker/delivery/postponements.js';
 import { jobOfArgs, mayBeEncodedTwice, parseColumn } from './row-arguments.js';
+import { describeNeed, heapRoomFor } from './row-memory.js';
 
 const MAX_NAME_LENGTH = 255;
 
@@ -72,6 +74,21 @@ export function convertRow(row: InboxRow, transaction: unknown, rules: Conversio
     if (graceLeftMs <= 0) return failedRow(row, null, error, 'unknown-class');
     return { row, action: 'postpone', error, graceFrom, retryInMs: null };
   }
+  const postponed = (error: Error): Conversion => ({
+    row,
+    action: 'postpone',
+    error,
+    graceFrom,
+    retryInMs: Math.min(graceLeftMs, Math.ceil(postponementSeconds((row.now - graceFrom) / 1_000) * 1_000)),
+  });
+  const room = heapRoomFor(row);
+  if (room !== 'enough') {
+    const error = invalid(
+      `${describeNeed(row)}. Split the data over several rows, or pass a reference to it. Or raise --max-old-space-size, and ` +
+        'retry the row if it has failed.',
+    );
+    return room === 'busy' && graceLeftMs > 0 ? postponed(error) : failedRow(row, definition, error);
+  }
   try {
     const connection = rules.connectionOf(definition);
     const onDuplicate = onDuplicateOf(row);
@@ -83,15 +100,8 @@ export function convertRow(row: InboxRow, transaction: unknown, rules: Conversio
     return { row, action: 'push', connection, push, job: encodePush(push, null), onDuplicate };
   } catch (thrown) {
     const error = thrown instanceof QueueException ? thrown : thrownByJob(thrown);
-    if (!(error instanceof JobReconstructionException) || graceLeftMs <= 0)
-      return failedRow(row, definition, error);
-    return {
-      row,
-      action: 'postpone',
-      error,
-      graceFrom,
-      retryInMs: Math.min(graceLeftMs, Math.ceil(postponementSeconds((row.now - graceFrom) / 1_000) * 1_000)),
-    };
+    const mayFitLater = error instanceof JobReconstructionException && graceLeftMs > 0;
+    return mayFitLater ? postponed(error) : failedRow(row, definition, error);
   }
 }
 

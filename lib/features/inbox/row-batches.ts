@@ -11,6 +11,7 @@ import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { sleep } from '../../internal/time.js';
 import { Keys } from '../keys/index.js';
 import { type Conversion, type ConversionRules, convertRow, failedRow, type RowPush } from './conversion.js';
+import { fitTogether } from './row-memory.js';
 
 /** Both count from the first error of a page. A brief lock costs no row its place, and a long one delays the others only so long. */
 const RETRY_FOR_MS = 300;
@@ -47,6 +48,9 @@ export class RowBatches {
     let reports: (() => void)[] = [];
     try {
       const isWhole = await this.#take(listed, async (rows, transaction) => {
+        // Like any rejection, this splits the batch.
+        if (rows.length > 1 && !fitTogether(rows))
+          throw new RangeError('The rows do not fit into the heap together.');
         const conversions = rows.map((row) => convertRow(row, transaction, this.#rules));
         pushes = conversions.filter((each) => each.action === 'push');
         reports = await store(pushes);

@@ -59,24 +59,34 @@ function withStoredTags(plan: ArgumentPlan, value: WireValue): WireValue {
 }
 
 function tagOf(value: WireValue): [tag: string, content: WireValue] | undefined {
-  const [only, second] = isWireObject(value) ? Object.entries(value) : [];
-  return only !== undefined && second === undefined && TAG.test(only[0]) ? only : undefined;
+  if (!isWireObject(value)) return undefined;
+  const [only, second] = Object.keys(value);
+  return only !== undefined && second === undefined && TAG.test(only)
+    ? [only, value[only] ?? null]
+    : undefined;
 }
 
-/** Converts the elements or fields of a value, and adds the name or position of one to its error. */
+/**
+ * Converts the elements or fields of a value, and adds the name or position of one to its error. It changes the value in place,
+ * because a copy of a large one would fill the heap.
+ */
 function mapFields(plan: ArgumentPlan, value: WireValue, convert: typeof storedFormOf): WireValue {
   if (typeof value !== 'object' || value === null) return value;
-  const entries = Object.entries(value).map(([key, field], index): [string, WireValue] => {
+  // Each property is an own one, so the assignment is safe for `__proto__` too.
+  const fields = value as Record<string | number, WireValue>;
+  let index = 0;
+  for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
     try {
-      return [key, convert(plan, field)];
+      fields[key] = convert(plan, fields[key] ?? null);
     } catch (error) {
       if (!(error instanceof InvalidValue)) throw error;
-      if (Array.isArray(value)) throw error.within(`[${index}]`);
+      if (typeof key === 'number') throw error.within(`[${index}]`);
       const isShown = !plan.sensitive && plan.sensitiveFields === undefined && FIELD_NAME.test(key);
       throw error.within(isShown ? `.${key}` : `.{${index}}`);
     }
-  });
-  return Array.isArray(value) ? entries.map(([, element]) => element) : Object.fromEntries(entries);
+    index += 1;
+  }
+  return value;
 }
 
 function inUtc(text: string): string {

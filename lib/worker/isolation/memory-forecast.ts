@@ -1,9 +1,9 @@
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { getHeapStatistics } from 'node:v8';
+import { collectGarbage, heapLimitBytes, USABLE_HEAP_SHARE } from '../../internal/heap.js';
 import { BYTES_IN_MB } from './child-guard.js';
 
-/** The shares of its limits that a child plans to use. V8 may give up on a heap that is 80 % full. */
-const USABLE = { resident: 0.9, heap: 0.8 };
+/** The shares of its limits that a child plans to use. */
+const USABLE = { resident: 0.9, heap: USABLE_HEAP_SHARE };
 
 export interface Usage {
   /** It is 0 for a job without `maxMemoryMb`. */
@@ -13,7 +13,7 @@ export interface Usage {
 
 /** Tells whether a child has room for a job. A job is expected to add as much memory as any earlier one of its class. */
 export class MemoryForecast {
-  readonly #heapLimitMb = heapLimitMb();
+  readonly #heapLimitMb = heapLimitBytes() / BYTES_IN_MB;
   readonly #growths = new Map<string, Usage>();
 
   usage(maxMemoryMb: number | undefined): Usage {
@@ -39,17 +39,7 @@ export class MemoryForecast {
       used.heapMb + heapMb <= this.#heapLimitMb * USABLE.heap;
     if (fits(now)) return true;
     onSlow?.();
-    // Only the second collection waits until the memory of the first has been freed.
-    setFlagsFromString('--expose-gc');
-    runInNewContext('gc(); gc();');
+    collectGarbage();
     return fits(this.usage(maxMemoryMb));
   }
-}
-
-/** V8's own figure includes the space for young objects, which a leak cannot use. Bun has no such limit. */
-function heapLimitMb(): number {
-  if (process.versions['bun'] !== undefined) return Infinity;
-  const options = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
-  const given = [...options.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
-  return Number(given) || getHeapStatistics().heap_size_limit / BYTES_IN_MB;
 }

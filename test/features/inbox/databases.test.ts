@@ -122,6 +122,24 @@ describe.for(DATABASES)('the inbox on %s', (database) => {
     expect(await inbox.waiting()).toBe(2);
   });
 
+  it('lists a large failed row without its arguments, and keeps them through a retry', async () => {
+    const inbox = await openInbox(database);
+    const orderId = 'é🙂"'.repeat(50_000);
+    await inbox.insert({
+      name: 'Invoice',
+      args: JSON.stringify({ orderId }, null, 1),
+      metadata: '{\n"tenant": "a"}',
+    });
+    const old = await inbox.work([Invoice], { schemaGraceSeconds: 0 });
+    const [{ id, class: name }] = await inbox.failed(old);
+    expect(name).toBe('Invoice');
+    expect((await old.queue.connection.backend.findFailed(id)).body.length).toBeLessThan(10_000);
+    await old.close();
+    expect(await (await inbox.work([LenientInvoice])).admin.failed.retry(id)).toBe('retried');
+    expect(orderIds(await inbox.ran(1))).toEqual([orderId]);
+    expect(inbox.runs[0].delivery.metadata).toEqual({ tenant: 'a' });
+  });
+
   it(
     'fails an oversized row, keeps its arguments, and continues',
     { tags: database === 'sqlite' ? [] : ['release'] },

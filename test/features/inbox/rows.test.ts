@@ -218,6 +218,17 @@ it.for([true, false])(
   },
 );
 
+it('fails a row that the heap cannot hold, without parsing it', { tags: ['fast'] }, async () => {
+  const inbox = await openInbox();
+  // V8 reserves a thousand slots for each of these objects.
+  await inbox.insert({ name: 'Note', args: `{"text": [${'{"1000":0},'.repeat(400_000)}0]}` }, LAST);
+  const app = await inbox.work([Note]);
+  expect(await inbox.failed(app)).toMatchObject([
+    { class: 'Note', message: expect.stringContaining('heap') },
+  ]);
+  expect(await inbox.ran(1)).toEqual([new Note('last')]);
+});
+
 it('keeps its rows through an outage', { tags: ['fast'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert(LAST);

@@ -52,9 +52,9 @@ export class MysqlServer {
     return (this.#known ?? (await this.#read(session))).isMariadb;
   }
 
-  /** Whether a statement has room for this text. */
-  async fits(session: SqlSession, text: string): Promise<boolean> {
-    const bytes = STATEMENT_TEXT_BYTES + escapedBytesOf(text);
+  /** Whether a statement has room for this text. The same limit applies if the server appends `addedBytes` to it. */
+  async fits(session: SqlSession, text: string, addedBytes = 0): Promise<boolean> {
+    const bytes = STATEMENT_TEXT_BYTES + escapedBytesOf(text) + addedBytes;
     return bytes <= ALWAYS_FITS_BYTES || bytes <= (await this.#read(session)).packetBytes;
   }
 

@@ -1,7 +1,15 @@
 // How a row of the inbox is stored as a failed job, and how a retry puts it back.
+//
+// | The row   | `v` | `body`                                                    | A retry          |
+// | --------- | --- | --------------------------------------------------------- | ---------------- |
+// | small     | 1   | An envelope with all columns                              | Puts it back     |
+// | large     | -1  | An envelope without `args`, a line break, and then `args` | Puts it back     |
+// | oversized | 0   | Only `args`                                               | Leaves it failed |
+//
+// The server copies the `args` of the last two, so they never enter a heap. Version 0.5.0 treats a large row as an oversized one.
 import {
+  ENVELOPE_VERSION,
   type InboxColumns,
-  type InboxRow,
   type JobBody,
   QueueConfigurationException,
   type RowFailure,
@@ -15,7 +23,11 @@ export type InboxStatements = NamedStatements<keyof (typeof INBOX_STATEMENTS)[ke
 /** No class has an argument of this name. So every version redacts the row in its displays, and none can run it as a job. */
 const ARGUMENT = 'inbox row';
 
-export function bodyOfFailedRow({ id, columns }: InboxRow, job: RowFailure['job']): string {
+/** The statements have these numbers too. */
+export const LARGE_ROW_VERSION = -1;
+export const OVERSIZED_ROW_VERSION = 0;
+
+export function bodyOfFailedRow(id: string, columns: InboxColumns, job: RowFailure['job']): string {
   const body: JobBody = {
     id: job.id,
     pushedAt: new Date().toISOString(),
@@ -31,6 +43,12 @@ export function bodyOfFailedRow({ id, columns }: InboxRow, job: RowFailure['job'
 
 export function isInboxRow(failed: SqlRow): boolean {
   return isTrue(failed['is_inbox_row']);
+}
+
+/** Lets a display decode a large row, of which the statements return only the envelope. */
+export function withRowVersion(failed: SqlRow): SqlRow {
+  const isLargeRow = Number(failed['v']) === LARGE_ROW_VERSION && failed['cause'] !== 'undecodable';
+  return isLargeRow ? { ...failed, v: ENVELOPE_VERSION } : failed;
 }
 
 /**
@@ -51,6 +69,7 @@ export async function returnToInbox(
     const columns = args[ARGUMENT];
     await run(session, typeof columns.onDuplicate === 'string' ? sql.insertRowWithPolicy : sql.insertRow, {
       ...columns,
+      seq: Number(row['seq']),
     });
     copied.push(row);
   }

@@ -26,7 +26,7 @@ import { translated } from '../server-errors.js';
 import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
-import { bodyOfFailedRow } from './failed-rows.js';
+import { bodyOfFailedRow, LARGE_ROW_VERSION, OVERSIZED_ROW_VERSION } from './failed-rows.js';
 import { checkRowSecurity } from './row-security.js';
 
 /** What the trigger of migration 4 notifies. No queue can have this name. */
@@ -35,8 +35,12 @@ const ACTION = 'inbox';
 
 /** How much is read of each column except `args`. Any valid value is much shorter. */
 const MAX_COLUMN_LENGTH = 65_536;
-/** How much is kept of oversized arguments. Tools read a failed job whole, and a much longer string would crash them. */
+/** Larger arguments of a failed row stay in the database when the row is listed. */
+const MAX_SHOWN_BYTES = 256 * 1_024;
+/** How much is kept of oversized arguments. The tools of version 0.5.0 read a failed job whole, and a much longer string would crash them. */
 const MAX_KEPT_LENGTH = 100_000_000;
+const NOT_SHOWN =
+  ' Its args are too large to be shown, but a retry keeps them. They are in the column body of the table of failed jobs.';
 const NOT_RETRIABLE =
   ' The row is too large for a retry to help. Its args are in the column body of the table of failed jobs.';
 
@@ -241,26 +245,41 @@ async function removeOvertaken(
   if (overtaken.length > 0) await run(session, inboxSql.removeRows, idList(overtaken));
 }
 
-/** The server copies the arguments of a row that fits into no envelope. Version 0 keeps them from being decoded as one. */
 async function storeFailure(
   session: SqlSession,
   dialect: SqlDialect,
   row: InboxRow,
-  { job, failure }: RowFailure,
+  failed: RowFailure,
 ): Promise<void> {
-  const body = bodyOfFailedRow(row, job);
-  const fits =
-    Math.max(row.bytes, Buffer.byteLength(body)) <= MAX_BODY_BYTES &&
-    (!(dialect instanceof MysqlDialect) || (await dialect.server.fits(session, body + failure.message)));
+  const { job, failure } = failed;
+  const { note, ...stored } = await storedFormOf(session, dialect, row, failed);
   await run(session, dialect.inboxSql.failRow, {
     ...failure,
-    ...(fits ? { body, v: ENVELOPE_VERSION } : { body: null, v: 0 }),
-    message: printable(failure.message + (fits ? '' : NOT_RETRIABLE), dialect.asciiOnly),
+    ...stored,
+    message: printable(failure.message + note, dialect.asciiOnly),
     id: row.id,
     jobId: job.id,
     queue: job.queue,
-    maxLength: MAX_KEPT_LENGTH,
   });
+}
+
+/** Chooses among the forms that failed-rows.ts describes. */
+async function storedFormOf(
+  session: SqlSession,
+  dialect: SqlDialect,
+  { id, bytes, columns }: InboxRow,
+  { job, failure }: RowFailure,
+) {
+  const fits = async (body: string, addedBytes: number): Promise<boolean> =>
+    !(dialect instanceof MysqlDialect) || dialect.server.fits(session, body + failure.message, addedBytes);
+  if (bytes <= MAX_SHOWN_BYTES) {
+    const body = bodyOfFailedRow(id, columns, job);
+    if (await fits(body, 0)) return { v: ENVELOPE_VERSION, body, maxLength: 0, note: '' };
+  }
+  const body = `${bodyOfFailedRow(id, { ...columns, args: null }, job)}\n`;
+  return bytes <= MAX_BODY_BYTES && (await fits(body, bytes))
+    ? { v: LARGE_ROW_VERSION, body, maxLength: MAX_KEPT_LENGTH, note: NOT_SHOWN }
+    : { v: OVERSIZED_ROW_VERSION, body: null, maxLength: MAX_KEPT_LENGTH, note: NOT_RETRIABLE };
 }
 
 function nameList(names: readonly string[]): Values {

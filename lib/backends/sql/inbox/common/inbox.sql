@@ -20,24 +20,37 @@ set grace_from = coalesce(:graceFrom, grace_from), retry_at = coalesce(kinetis_n
 where id /*if postgresql: = any ((select :ids::bigint[])::bigint[]) */ /*if sqlite: in (select value from json_each(:given)) */;
 
 -- name: failRow
--- Stores the failed job of a row that this transaction has locked. Without a body, it gets the row's arguments.
+-- Stores the failed job of a row that this transaction has locked. The body is followed by maxLength characters of the row's
+-- arguments, and may be null.
 insert into kinetis_queue_failed_jobs (
   id, queue, v, serial, attempts, deferrals, grace_rounds, priority, body, cause, error, message, failed_at
 )
 select
-  :jobId, :queue, :v, 0, 0, 0, 0, 0, coalesce(:body, substr(args, 1, :maxLength), ''), :cause, :error, :message,
-  kinetis_now()
+  :jobId, :queue, :v, 0, 0, 0, 0, 0,
+  coalesce(
+    /*if postgresql sqlite: :body || coalesce(substr(args, 1, :maxLength), '') */
+    /*if mysql: concat(:body, coalesce(substr(args, 1, :maxLength), '')) */,
+    substr(args, 1, :maxLength), ''
+  ),
+  :cause, :error, :message, kinetis_now()
 from kinetis_queue_inbox where id = /*if postgresql sqlite: :id */ /*if mysql: cast(:id as signed) */;
 
 -- name: readFailedRow
 -- Returns the body of a failed job that this transaction has locked, unless its row is oversized.
-select body from kinetis_queue_failed_jobs where seq = :seq and v > 0;
+select @include failedBody as body from kinetis_queue_failed_jobs where seq = :seq and v <> 0;
 
 -- name: insertRow
 -- Puts a failed row back. runAt: seconds since 1970. Only the variant needs the column on_duplicate.
+-- The arguments of a large row come from the failed job at seq.
 insert into kinetis_queue_inbox (name, args, queue, priority, unique_key, metadata, run_at /*if with policy: , on_duplicate */)
 values (
-  :name, :args, :queue, :priority, :uniqueKey, :metadata,
+  :name,
+  coalesce(:args, (
+    select substr(body, 1 + /*if postgresql: strpos(body, chr(10)) */ /*if sqlite: instr(body, char(10)) */
+      /*if mysql: instr(body, char(10 using utf8mb4)) */)
+    from kinetis_queue_failed_jobs where seq = :seq and v = -1
+  )),
+  :queue, :priority, :uniqueKey, :metadata,
   /*if postgresql: to_timestamp(:runAt) */ /*if mysql: from_unixtime(:runAt) */
   /*if sqlite: datetime(:runAt, 'unixepoch', 'subsec') */ /*if with policy: , :onDuplicate */
 );
