@@ -4,9 +4,11 @@ import {
   type SchemaState,
 } from '../../contract/index.js';
 import type { PasswordFunction } from '../../internal/password.js';
+import type { SqlDialect } from './dialects/sql-dialect.js';
 import { SqliteDialect } from './dialects/sqlite.dialect.js';
 import { run } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
+import type { SqlSession } from './executor/sql-executor.js';
 import {
   GROUPS_SCHEMA_VERSION,
   guardedMigrations,
@@ -200,6 +202,17 @@ export async function schemaState(
     if (settings.inbox) statements.push(new SqliteDialect(settings.tables, null).inboxSql.addOnDuplicate.sql);
     return { present: 0, needed, statements };
   }
+}
+
+/** Returns the version of the tables. If another tool has migrated a SQLite file, it adds the column that no script can add. */
+export async function completeMigrations(
+  session: SqlSession,
+  dialect: SqlDialect,
+  { inbox }: SqlSettings,
+): Promise<number> {
+  const version = await dialect.schemaVersion(session);
+  if (inbox && version >= ON_DUPLICATE_SCHEMA_VERSION) await dialect.addInboxColumn?.(session);
+  return version;
 }
 
 /** Returns the version of the tables, or 0 without them, and leaves no socket open. */

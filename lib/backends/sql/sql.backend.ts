@@ -69,8 +69,8 @@ import {
   reservationOf,
   reservedItemOf,
 } from './job-row.js';
-import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
-import { assertSchema, neededVersion, ON_DUPLICATE_SCHEMA_VERSION } from './migrations.js';
+import { completeMigrations, migrateTables, peekAtVersion, schemaState } from './migrate.js';
+import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
@@ -168,13 +168,11 @@ export class SqlBackend
 
   async connect(): Promise<void> {
     const found = await this.#run('connect()', async (session, dialect) => ({
-      version: await dialect.schemaVersion(session),
+      version: await completeMigrations(session, dialect, this.#settings),
       advice: await dialect.checkSettings?.(session),
     }));
     assertSchema(found.version, this.#neededVersion, this.#context.connection);
     await translated('connect()', this.#groups.connect(found.version));
-    if (this.#settings.inbox && found.version >= ON_DUPLICATE_SCHEMA_VERSION)
-      await this.#run('connect()', async (session, dialect) => dialect.addInboxColumn?.(session));
     if (found.advice) this.#context.warn(`sql(): ${found.advice.message}. To fix it, ${found.advice.mend}.`);
   }
 

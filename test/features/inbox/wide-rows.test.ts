@@ -117,7 +117,8 @@ it.for(Object.entries(SHAPES))('about the largest accepted row of %s runs', asyn
 
 it('rows that fit into the heap only one at a time all run', async () => {
   const inbox = await openInbox();
-  await inbox.insert(...Array(6).fill({ name: 'Sync', args: listOf(300_000, () => '{}') }));
+  const args = listOf(300_000, () => '{}');
+  await inbox.insert(...Array.from({ length: 6 }, () => ({ name: 'Sync', args })));
   expect(await startWorker(inbox).ran(6)).toEqual(Array(6).fill(300_000));
 });
 
