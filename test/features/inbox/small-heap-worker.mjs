@@ -14,7 +14,12 @@ app.handle(defineJob('Sync', { schema: v.any() }), async ({ data }) => {
 });
 await app.workers.start(worker);
 process.on('disconnect', () => process.exit());
-process.on('message', async (request) => {
+process.on('message', (request) => {
   if (request === 'free') held.length = 0;
-  else process.send({ failed: (await app.admin.failed.list()).jobs.map(({ job }) => job?.class) });
+  else void sendFailed();
 });
+
+async function sendFailed() {
+  const { jobs } = await app.admin.failed.list();
+  process.send({ failed: jobs.map(({ job }) => job?.class) });
+}
