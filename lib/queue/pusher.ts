@@ -132,6 +132,7 @@ export class Pusher {
     pushes: readonly CheckedPush[],
     jobs: readonly NewJob[],
     span: PushSpan | null,
+    store?: StoreJobs,
   ): Promise<readonly StoreOutcome[]> {
     const spans = { of: () => span, shared: span, end: () => undefined };
     return this.#store(
@@ -139,6 +140,7 @@ export class Pusher {
       spans,
       () => jobs,
       (outcomes) => outcomes,
+      store,
     );
   }
 

@@ -70,7 +70,7 @@ import {
   reservationOf,
   reservedItemOf,
 } from './job-row.js';
-import { migrateTables, peekAtVersion, schemaState } from './migrate.js';
+import { completeMigrations, migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { translated } from './server-errors.js';
@@ -165,7 +165,7 @@ export class SqlBackend
 
   async connect(): Promise<void> {
     const found = await this.#run('connect()', async (session, dialect) => ({
-      version: await dialect.schemaVersion(session),
+      version: await completeMigrations(session, dialect, this.#settings),
       advice: await dialect.checkSettings?.(session),
     }));
     assertSchema(found.version, this.#neededVersion, this.#context.connection);

@@ -218,6 +218,17 @@ it.for([true, false])(
   },
 );
 
+it('fails a row that the heap cannot hold, without parsing it', { tags: ['fast'] }, async () => {
+  const inbox = await openInbox();
+  // V8 reserves a thousand slots for each of these objects.
+  await inbox.insert({ name: 'Note', args: `{"text": [${'{"1000":0},'.repeat(400_000)}0]}` }, LAST);
+  const app = await inbox.work([Note]);
+  expect(await inbox.failed(app)).toMatchObject([
+    { class: 'Note', message: expect.stringContaining('heap') },
+  ]);
+  expect(await inbox.ran(1)).toEqual([new Note('last')]);
+});
+
 it('keeps its rows through an outage', { tags: ['fast'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert(LAST);
@@ -302,6 +313,44 @@ describe('with several connections', () => {
     expect(() => sql({ url: 'sqlite:queue.sqlite', inbox: true, outbox: 'db' })).toThrow(
       expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }),
     );
+  });
+});
+
+describe('arguments that were encoded twice', { tags: ['fast'] }, () => {
+  const twice = (value) => JSON.stringify(JSON.stringify(value, null, 1));
+
+  it('run as a string, with one warning for each class without a schema', async () => {
+    const names = ['ShipOrder', 'PackBoxes', 'EncodedThrice', 'PlainText'];
+    const jobs = [...names.map((name) => defineJob(name)), defineJob('WithSchema', { schema: v.string() })];
+    const rows = [
+      { name: 'ShipOrder', args: twice({ id: SECRET }) },
+      { name: 'ShipOrder', args: twice({}) },
+      { name: 'PackBoxes', args: twice([1, 2]) },
+      { name: 'EncodedThrice', args: JSON.stringify(twice({ id: 1 })) },
+      { name: 'WithSchema', args: twice({ id: 1 }) },
+      ...['[urgent] Call [Ada]', '{name}', '[1] is a note', '42'].map((text) => ({
+        name: 'PlainText',
+        args: `"${text}"`,
+      })),
+    ];
+    const inbox = await openInbox();
+    await inbox.insert(...rows);
+    await inbox.work(jobs);
+    expect((await inbox.ran(rows.length)).map(({ data }) => data)).toEqual(
+      rows.map(({ args }) => JSON.parse(args)),
+    );
+    const warnings = inbox.logs
+      .map((entry) => JSON.stringify(entry))
+      .filter((text) => text.includes('twice'));
+    expect(warnings).toEqual(names.slice(0, 3).map((name) => expect.stringContaining(name)));
+    expect(warnings.join()).not.toContain(SECRET);
+  });
+
+  it('fail with a hint if the schema rejects them', async () => {
+    const inbox = await openInbox();
+    await inbox.insert({ name: 'Ship', args: twice({ id: 1 }) });
+    const app = await inbox.work([defineJob('Ship', { schema: v.object({ id: v.number() }) })]);
+    expect(await inbox.failed(app)).toMatchObject([{ message: expect.stringContaining('twice') }]);
   });
 });
 

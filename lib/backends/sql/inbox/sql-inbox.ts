@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import {
   type DueRowsQuery,
   ENVELOPE_VERSION,
+  type Finding,
   type InboxCounts,
   type InboxPage,
   type InboxRow,
@@ -15,7 +16,7 @@ import {
 import { within } from '../../../internal/deadline.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, run, type Values } from '../dialects/statement.js';
+import { all, first, run, textList, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { FailedJobsPruner } from '../failed-jobs-pruner.js';
 import { numberOrNull, textOrNull } from '../groups/group-row.js';
@@ -25,7 +26,8 @@ import { translated } from '../server-errors.js';
 import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
-import { bodyOfFailedRow } from './failed-rows.js';
+import { bodyOfFailedRow, LARGE_ROW_VERSION, OVERSIZED_ROW_VERSION } from './failed-rows.js';
+import { checkRowSecurity } from './row-security.js';
 
 /** What the trigger of migration 4 notifies. No queue can have this name. */
 const NOTIFICATION = ':inbox';
@@ -33,8 +35,12 @@ const ACTION = 'inbox';
 
 /** How much is read of each column except `args`. Any valid value is much shorter. */
 const MAX_COLUMN_LENGTH = 65_536;
-/** How much is kept of oversized arguments. Tools read a failed job whole, and a much longer string would crash them. */
+/** Larger arguments of a failed row stay in the database when the row is listed. */
+const MAX_SHOWN_BYTES = 256 * 1_024;
+/** How much is kept of oversized arguments. The tools of version 0.5.0 read a failed job whole, and a much longer string would crash them. */
 const MAX_KEPT_LENGTH = 100_000_000;
+const NOT_SHOWN =
+  ' Its args are too large to be shown, but a retry keeps them. They are in the column body of the table of failed jobs.';
 const NOT_RETRIABLE =
   ' The row is too large for a retry to help. Its args are in the column body of the table of failed jobs.';
 
@@ -129,6 +135,10 @@ export class SqlInbox implements InboxTable {
     };
   }
 
+  checkRowSecurity(): Promise<Finding | null> {
+    return this.#run(checkRowSecurity);
+  }
+
   async count(): Promise<InboxCounts[]> {
     const rows = await this.#run((session, { inboxSql }) => all(session, inboxSql.countInbox));
     return rows.map((row) => ({
@@ -156,7 +166,9 @@ export class SqlInbox implements InboxTable {
     }
     for (const { times, rows } of postponed.values())
       await run(session, dialect.inboxSql.postponeRows, { ...idList(rows), ...times });
-    if (removed.length > 0) await run(session, dialect.inboxSql.removeRows, idList(removed));
+    await removeAll(session, dialect, removed);
+    const pushed = outcomes.flatMap((each) => (each.action === 'push' ? each.row : []));
+    await removeOvertaken(session, dialect, pushed);
   }
 
   #run<T>(work: Work<T>): Promise<T> {
@@ -191,26 +203,83 @@ async function lockPrefix(
   return rows;
 }
 
-/** The server copies the arguments of a row that fits into no envelope. Version 0 keeps them from being decoded as one. */
+/** A policy, a rule or a trigger can skip a row without an error. If its job were committed, the row would give another. */
+async function removeAll(session: SqlSession, dialect: SqlDialect, rows: readonly InboxRow[]): Promise<void> {
+  if (rows.length === 0 || (await run(session, dialect.inboxSql.removeRows, idList(rows))) >= rows.length)
+    return;
+  const security = await checkRowSecurity(session, dialect);
+  const reason =
+    security === null || security.level === 'ok'
+      ? 'Look for a trigger or a rule on its table that skips deletions'
+      : `The ${security.message}. To fix it, ${security.mend}`;
+  throw new Error(`The database did not delete a row of the inbox, so its job was not pushed. ${reason}.`);
+}
+
+/**
+ * Deletes the postponed rows that a later row has replaced. Row A may wait for a deploy while row B, which has the same key, is
+ * pushed. The push of A would then replace the job of B, and the older change would win.
+ */
+async function removeOvertaken(
+  session: SqlSession,
+  { inboxSql }: SqlDialect,
+  pushed: readonly InboxRow[],
+): Promise<void> {
+  const replacements = pushed.filter(
+    ({ columns }) => columns.onDuplicate === 'replace' && columns.uniqueKey !== null,
+  );
+  if (replacements.length === 0) return;
+  const lastIds = new Map(
+    replacements.map(({ id, columns: { name, queue, uniqueKey } }) => [
+      JSON.stringify([name, queue, uniqueKey]),
+      BigInt(id),
+    ]),
+  );
+  const postponed = await all(session, inboxSql.listPostponedRows, {
+    ...nameList([...new Set(replacements.map(({ columns }) => columns.name))]),
+    ...textList([...new Set(replacements.map(({ columns }) => String(columns.uniqueKey)))]),
+  });
+  const overtaken = postponed.flatMap(({ id, name, queue, unique_key: key }) => {
+    const lastId = lastIds.get(JSON.stringify([name, queue, key]));
+    return lastId !== undefined && BigInt(String(id)) < lastId ? { id: String(id) } : [];
+  });
+  if (overtaken.length > 0) await run(session, inboxSql.removeRows, idList(overtaken));
+}
+
 async function storeFailure(
   session: SqlSession,
   dialect: SqlDialect,
   row: InboxRow,
-  { job, failure }: RowFailure,
+  failed: RowFailure,
 ): Promise<void> {
-  const body = bodyOfFailedRow(row, job);
-  const fits =
-    Math.max(row.bytes, Buffer.byteLength(body)) <= MAX_BODY_BYTES &&
-    (!(dialect instanceof MysqlDialect) || (await dialect.server.fits(session, body + failure.message)));
+  const { job, failure } = failed;
+  const { note, ...stored } = await storedFormOf(session, dialect, row, failed);
   await run(session, dialect.inboxSql.failRow, {
     ...failure,
-    ...(fits ? { body, v: ENVELOPE_VERSION } : { body: null, v: 0 }),
-    message: printable(failure.message + (fits ? '' : NOT_RETRIABLE), dialect.asciiOnly),
+    ...stored,
+    message: printable(failure.message + note, dialect.asciiOnly),
     id: row.id,
     jobId: job.id,
     queue: job.queue,
-    maxLength: MAX_KEPT_LENGTH,
   });
+}
+
+/** Chooses among the forms that failed-rows.ts describes. */
+async function storedFormOf(
+  session: SqlSession,
+  dialect: SqlDialect,
+  { id, bytes, columns }: InboxRow,
+  { job, failure }: RowFailure,
+) {
+  const fits = async (body: string, addedBytes: number): Promise<boolean> =>
+    !(dialect instanceof MysqlDialect) || dialect.server.fits(session, body + failure.message, addedBytes);
+  if (bytes <= MAX_SHOWN_BYTES) {
+    const body = bodyOfFailedRow(id, columns, job);
+    if (await fits(body, 0)) return { v: ENVELOPE_VERSION, body, maxLength: 0, note: '' };
+  }
+  const body = `${bodyOfFailedRow(id, { ...columns, args: null }, job)}\n`;
+  return bytes <= MAX_BODY_BYTES && (await fits(body, bytes))
+    ? { v: LARGE_ROW_VERSION, body, maxLength: MAX_KEPT_LENGTH, note: NOT_SHOWN }
+    : { v: OVERSIZED_ROW_VERSION, body: null, maxLength: MAX_KEPT_LENGTH, note: NOT_RETRIABLE };
 }
 
 function nameList(names: readonly string[]): Values {
@@ -218,7 +287,7 @@ function nameList(names: readonly string[]): Values {
 }
 
 /** Ids are strings, because a producer can choose one that a number cannot hold. */
-function idList(rows: readonly ListedRow[]): Values {
+function idList(rows: readonly Pick<ListedRow, 'id'>[]): Values {
   const ids = rows.map(({ id }) => id);
   return { ids, given: `[${ids.join()}]` };
 }
@@ -242,6 +311,7 @@ function inboxRowOf(row: SqlRow): InboxRow {
       priority: textOrNull(row['priority']),
       uniqueKey: textOrNull(row['unique_key']),
       metadata: textOrNull(row['metadata']),
+      onDuplicate: textOrNull(row['policy']),
     },
   };
 }
