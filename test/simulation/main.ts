@@ -19,6 +19,7 @@ const SUBJECTS = [
   'bullmq',
   ...VOCABULARY.actions,
   ...SCENE_VOCABULARY.scenes,
+  ...SCENE_VOCABULARY.mishaps,
   'strangers',
 ];
 const COUNTED = { ...VOCABULARY, ...SCENE_VOCABULARY };

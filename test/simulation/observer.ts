@@ -1,10 +1,10 @@
 // Reads the statuses, the failed jobs and the batches through the public API, right after each write. It sees every state,
 // even one that retention removes a moment later.
 import { OWING } from '../../lib/features/steps/stopped-record.js';
-import type { QueueClient } from '../../lib/index.js';
+import type { BatchStatus, QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
 import { clock } from './clock.js';
-import type { Job, Ledger } from './ledger.js';
+import { type Action, broken, type Job, type Ledger } from './ledger.js';
 import { isTracked } from './plan.js';
 
 const TAGS = {
@@ -31,6 +31,7 @@ export class Observer {
           (action.batchStates ??= []).push({ at: clock.now, state: status.state, reason: status.reason });
           this.ledger.note(`the ${action.type} of ${action.event.jobs[0].name} is ${status.state}`);
         }
+        if (status) this.#compareCounts(action, status);
         if (status)
           action.batch = { ...status, hasFailed: action.batch.hasFailed || status.state === 'failed' };
       });
@@ -40,6 +41,14 @@ export class Observer {
       (request === undefined || request.includes(OWING)) && this.#readDebts(),
       ...batches,
     ]);
+  }
+
+  /** A success is final and no member leaves, so a smaller count means that an older one has overwritten it. */
+  #compareCounts({ type, event, batch: before }: Action, status: BatchStatus) {
+    for (const count of ['succeeded', 'total'].filter((name) => status[name] < before[name]))
+      this.ledger.report(
+        broken`count-went-back: The ${type} of ${event.jobs[0].name} had ${count} ${before[count]}, and then ${status[count]}.`,
+      );
   }
 
   /** The number of jobs in the queues. */

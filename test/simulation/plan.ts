@@ -25,6 +25,7 @@ export const SCENE_VOCABULARY = {
   scenes: words(
     'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes',
   ),
+  mishaps: words('meetings brokenFlows lateClaims blindPushes lateTallies'),
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
   batches: words('collector'),
   applications: words('postponed'),
@@ -89,6 +90,8 @@ export interface Fault {
   ms?: number;
   skip?: number;
   onlyWrites?: true;
+  /** Polls are neither reads nor writes. */
+  onlyReads?: true;
   rate?: number;
   forMs?: number;
   server?: 'queue' | 'store';

@@ -26,6 +26,42 @@ export const simulationMutants: SourceMutants = {
     patches: patch('steps/children', "cancelled: 'keep'", "cancelled: 'replace'"),
     caughtBy: { simulation: 'child-repeated' },
   },
+  'a job starts next to a running job of its key': {
+    patches: patch('keys/key-runs', 'owner ?? others.find(isRunning)', 'owner'),
+    caughtBy: { simulation: 'overlap' },
+  },
+  'a flow counts a job as queued although its push has failed': {
+    patches: patch('batches/batch-progress', 'states.markQueued(pushed,', 'states.markQueued(indexes,'),
+    caughtBy: { simulation: 'batch-stranded' },
+  },
+  'a stale delivery claims a job whose status is missing': {
+    patches: patch(
+      'tracking/job-status',
+      'if (found === null) return !isStale;',
+      'if (found === null) return true;',
+    ),
+    caughtBy: {
+      file: 'test/features/tracking/job-status.test.ts',
+      tests: ['is not created again by a stale delivery, whose job may have left the history'],
+    },
+    alsoCaughtBy: { simulation: 'outcome-changed' },
+  },
+  'a keyed push takes a failed read for a free key': {
+    patches: patch(
+      'keys/keyed-pushes',
+      'if (!isNotSetUp(error)) this.#continueWithoutRecords(entries, error);',
+      '',
+    ),
+    caughtBy: { simulation: 'duplicate-accepted' },
+  },
+  'an older tally of a batch overwrites a newer one': {
+    patches: patch('batches/batch-record', 'tally.revision > (', 'tally.revision !== ('),
+    caughtBy: {
+      file: 'test/features/batches/batch-record.test.ts',
+      tests: ['are those of the newest tally of each chunk, in whichever order the tallies arrive'],
+    },
+    alsoCaughtBy: { simulation: 'count-went-back' },
+  },
   'a step starts without the claim of its job': {
     patches: patch(
       'steps/attempts',

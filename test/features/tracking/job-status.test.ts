@@ -151,6 +151,11 @@ describe('the status', () => {
     expect(moves).toEqual(expected);
   });
 
+  it('is not created again by a stale delivery, whose job may have left the history', () => {
+    expect(deliver(viewOf(null), { isStale: true })).toBeUndefined();
+    expect(deliver(viewOf(null))).toMatchObject({ state: 'running', run: 'next' });
+  });
+
   const again = (action: 'retry' | 'defer' | 'park', freeDeferral = true) =>
     status.waitingAgain(running, { action, error, delaySeconds: 1 }, { error }, { freeDeferral }, NOW);
   const withSteps = { ...running, stepsSeconds: 60 };

@@ -35,7 +35,7 @@ export const GUARANTEES = {
   'No undo is dropped':
     'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child ended-too-soon',
   'Outcomes agree':
-    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
+    'ran-again too-many-attempts outcome-changed wrong-result wrong-event wrong-count count-went-back wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
   'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',

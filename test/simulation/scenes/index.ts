@@ -3,12 +3,14 @@ import { crashes } from './crashes.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
 import { limits, orderedGroups } from './limits.js';
+import { blindPushes, brokenFlows, lateClaims, lateTallies, meetings } from './mishaps.js';
 import { Scene } from './scene.js';
 import { families, sagas, signals, stalls } from './steps.js';
 
 const COMMON = [signals, sagas, duels, bursts, batches, limits];
 const CALM = [...COMMON, statuses, schedules, ...COMMON, statuses, keys, families, duels, orderedGroups];
 const FAULTY = [...COMMON, keys, schedules, stalls];
+const MISHAPS = [meetings, brokenFlows, lateClaims, blindPushes, lateTallies];
 
 /** The scenes and the profiles take turns, because chance leaves out some pairs for hundreds of seeds. */
 function play(scenes: typeof COMMON, seed: number, turn: number) {
@@ -28,6 +30,11 @@ export function calmScene(seed: number, turn: number) {
 /** The jobs themselves cause the only faults. */
 export function crashScene(seed: number, turn: number) {
   const { settings, events } = play([crashes], seed, turn);
+  return { seed, settings, events };
+}
+
+export function mishapScene(seed: number, turn: number) {
+  const { settings, events } = play(MISHAPS, seed, turn);
   return { seed, settings, events };
 }
 
