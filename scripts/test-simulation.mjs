@@ -1,27 +1,35 @@
 // npm run test:simulation: bundles test/simulation with the library's source, and runs it in a process of its own.
 import { rm } from 'node:fs/promises';
-import { isAbsolute, join } from 'node:path';
+import { dirname, isAbsolute, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import { mustRun, root, runNode } from './run.mjs';
+import { reportCoverage } from './simulation-coverage.mjs';
 
 /** Calls `use` with the path of the simulation's program. */
 export async function withSimulation(use) {
-  const file = join(root, `build/simulation/${process.pid}.js`);
+  const file = join(root, `build/simulation/${process.pid}/main.js`);
   await mustRun(process.execPath, ['scripts/embed-sources.mjs']);
   await build({
     input: join(root, 'test/simulation/main.ts'),
     external: (id) => !/^(\.|@oxc-project\/runtime\/)/.test(id) && !isAbsolute(id),
     platform: 'node',
-    output: { file, keepNames: true, codeSplitting: false },
+    // The coverage must count the code that nothing imports, and no comment.
+    treeshake: false,
+    output: { file, keepNames: true, codeSplitting: false, comments: false, sourcemap: 'hidden' },
   });
-  return use(file).finally(() => rm(file));
+  return use(file).finally(() => rm(dirname(file), { recursive: true }));
 }
 
 /** However many seeds it runs, it counts as one test. With `quiet`, it prints only if it fails. */
 export async function runSimulation(flags, { quiet = false } = {}) {
-  const { code, output } = await withSimulation((file) => runNode([file, ...flags], { capture: quiet }));
-  if (code !== 0) process.stdout.write(output);
+  const measures = flags.includes('--coverage') && !flags.includes('--help');
+  const code = await withSimulation(async (file) => {
+    const env = measures ? { ...process.env, NODE_V8_COVERAGE: dirname(file) } : process.env;
+    const result = await runNode([file, ...flags], { capture: quiet, env });
+    if (result.code !== 0) process.stdout.write(result.output);
+    return measures && result.code === 0 ? Number(!(await reportCoverage(file))) : result.code;
+  });
   return { passed: Number(code === 0), failed: Number(code !== 0), code };
 }
 

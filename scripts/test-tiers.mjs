@@ -230,7 +230,7 @@ export const TIERS = {
       versions: versionTests,
       clients: script(checkClients),
       seeds: randomSeedTests,
-      simulation: general(() => runSimulation(['--seconds=600'])),
+      simulation: general(() => runSimulation(['--seconds=600', '--coverage'])),
       dependencies: general(() => checkDependencies()),
       applications: general(checkOlderApplications),
       typescript: general(checkCompilers),

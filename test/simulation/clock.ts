@@ -73,13 +73,15 @@ export const moveTo = (process: Process, ms = 0) =>
 
 export const sleep = (ms: number, signal?: AbortSignal) => fakePromiseTimer(ms, undefined, { signal });
 
+// The SQL backend keeps this function when it is loaded, so this module must be loaded before it.
+globalThis.setImmediate = (callback, ...args) => runIn(clock.process, 0, () => callback(...args));
+
 /** It cannot be undone, so the simulation needs a Node process of its own. */
 export function replaceTimeAndRandomness() {
   const clear = (timer?: Timer) => void (timer && (timer.order = 0));
   Object.assign(globalThis, {
     setTimeout: (callback, ms, ...args) =>
       runIn(clock.process, ms >= 1 && ms < 2 ** 31 ? Math.floor(ms) : 1, () => callback(...args)),
-    setImmediate: (callback, ...args) => runIn(clock.process, 0, () => callback(...args)),
     setInterval(callback, ms) {
       const timer = setTimeout(() => (timer.refresh(), callback()), ms);
       return timer;

@@ -225,7 +225,7 @@ export class Ledger {
   onMoment: (job: Job, moment: string, process?: Process) => number;
 
   constructor({ settings }: Plan) {
-    this.settings = settings;
+    this.settings = { ...settings };
     this.queues = settings.queues ?? ['default'];
     this.isCalm = settings.isCalm === true;
     this.isBroker = settings.profile === 'broker';

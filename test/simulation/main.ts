@@ -1,10 +1,12 @@
 // The command line of the simulation. scripts/test-simulation.mjs bundles and starts it.
 import 'reflect-metadata';
+import './clock.js';
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { show } from './actions.js';
 import { GUARANTEES } from './checks/index.js';
 import { replaceTimeAndRandomness } from './clock.js';
+import { DRILLS } from './drills/index.js';
 import type { Ledger } from './ledger.js';
 import { type Plan, SCENE_VOCABULARY, VOCABULARY } from './plan.js';
 import { planOf } from './seeds.js';
@@ -20,9 +22,10 @@ const SUBJECTS = [
   ...VOCABULARY.actions,
   ...SCENE_VOCABULARY.scenes,
   ...SCENE_VOCABULARY.mishaps,
+  ...Object.keys(DRILLS),
   'strangers',
 ];
-const COUNTED = { ...VOCABULARY, ...SCENE_VOCABULARY };
+const COUNTED = { ...VOCABULARY, ...SCENE_VOCABULARY, drills: Object.keys(DRILLS) };
 const USAGE = `Usage: npm run test:simulation -- [options]
   --seed=N      The first seed. Each further run has the next one. Defaults to a random seed.
   --runs=M      Defaults to 1,000.
@@ -30,13 +33,15 @@ const USAGE = `Usage: npm run test:simulation -- [options]
   --only=NAME   Skips the seeds without such a job, action or scene, as in --only=steps.
   --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
+  --coverage    Prints the line coverage of each feature, and fails below 90 %. It needs about 1,000 runs.
   --calls       Adds each request and its reply to the stories.`;
 
 function readOptions() {
   const typed = (type: string, names: string[]) => names.map((name) => [name, { type }]);
   const options = Object.fromEntries([
     ...typed('string', ['seed', 'runs', 'seconds', 'rule', 'only']),
-    ...typed('boolean', ['story', 'calls', 'help']),
+    // The script that starts this program measures the coverage.
+    ...typed('boolean', ['story', 'calls', 'coverage', 'help']),
   ]);
   try {
     const { values } = parseArgs({ options });

@@ -43,7 +43,8 @@ export class Servers {
   readonly #state;
   /** Kills, freezes or stops a process. */
   onProcessFault: (process: Process, fault: Fault) => void;
-  onChange: (request: string, isToQueue: boolean) => unknown;
+  /** The jobs of a drill are not in the ledger, and nobody observes them. */
+  onChange?: (request: string, isToQueue: boolean) => unknown;
 
   constructor(
     private readonly ledger: Ledger,
@@ -59,6 +60,7 @@ export class Servers {
       failedJobs,
       monitoring: strangers > 0,
       stateStore: profile === 'one-server' || 'state',
+      ...ledger.settings.backendOptions,
     };
     const limited = create({ ...options, limits: limits && { default: limits } });
     // A broker leaves its limits to the workers.
@@ -67,6 +69,9 @@ export class Servers {
       : limited;
     this.#state = profile === 'one-server' ? undefined : create({});
     if (profile === 'broker') this.#queue.capabilities = { ...this.#queue.capabilities, ...BROKER };
+    // Only on a durable backend do processes tell each other their names, classes and schedules.
+    for (const backend of ledger.settings.isDurable ? [this.#queue, this.#state ?? this.#queue] : [])
+      backend.capabilities = { ...backend.capabilities, durable: true };
   }
 
   /** `other` has its own queues, and shares the state store. The host reaches the servers without the network. */
@@ -109,12 +114,20 @@ export class Servers {
     }
     if (remote.limitControls && process !== HOST) {
       const controls = target.limitControls();
-      const requests = Object.keys(controls).map((method) => [
-        method,
-        (...args) => this.#call(process, server, controls, method, args),
-      ]);
+      const requestsOf = (owner) =>
+        Object.fromEntries(
+          Object.keys(owner).map((method) => [
+            method,
+            (...args) => this.#call(process, server, owner, method, args),
+          ]),
+        );
       // `lastOverride()` sends no request.
-      remote.limitControls = () => ({ ...Object.fromEntries(requests), lastOverride: controls.lastOverride });
+      const { lastOverride, interventions } = controls;
+      remote.limitControls = () => ({
+        ...requestsOf(controls),
+        interventions: requestsOf(interventions),
+        lastOverride,
+      });
     }
     return remote;
   }
@@ -127,7 +140,7 @@ export class Servers {
     const settlements = settlementsIn(method, args[0]);
     const isAck = settlements.length > 0 && settlements.every(({ operation }) => operation === 'ack');
     const request = POLLS.test(method) ? '' : textOf(args);
-    const jobs = request === '' ? [] : this.#jobsIn(request);
+    const jobs = request === '' || !this.onChange ? [] : this.#jobsIn(request);
     for (const job of jobs) job.touch(process);
     const moments = [
       isWrite && 'write',
@@ -172,7 +185,7 @@ export class Servers {
       }
       if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
       this.#watch(process, method, args, reply);
-      if (isWrite) this.onChange(request, server === 'queue');
+      if (isWrite) this.onChange?.(request, server === 'queue');
       return reply;
     };
     await moveTo(HOST, this.#lag(process) + (type === 'slow' && isEarly ? ms : 0));
@@ -267,7 +280,7 @@ export class Servers {
         `  ${method}(${textOf(args).slice(1, -1)}) returns ${textOf(reply)}`.replaceAll('"', ''),
         process,
       );
-    if (method === 'commit' && reply.status !== 'applied') return;
+    if (!this.onChange || (method === 'commit' && reply.status !== 'applied')) return;
     for (const { operation, receipt } of settlementsIn(method, args[0]))
       if (operation === 'ack') {
         const job = jobIn(receipt.entry);

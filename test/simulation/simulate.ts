@@ -7,6 +7,8 @@ import { isOpen } from './checks/jobs.js';
 import { namesOf, unreadSignals } from './checks/signals.js';
 import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
+import { Drill } from './drills/drill.js';
+import { DRILLS } from './drills/index.js';
 import { HANG_MS } from './handlers.js';
 import { broken, type Job, Ledger, SHUTDOWN_MS } from './ledger.js';
 import { Observer } from './observer.js';
@@ -23,15 +25,20 @@ const OWN_WAITS_MS = 30_000 + HANG_MS;
 
 export async function simulate(plan: Plan, showsCalls = false) {
   const ledger = new Ledger(plan);
+  const program = DRILLS[plan.settings.scene];
+  const drill = program && new Drill(ledger, plan.seed, showsCalls);
   const onError = (error) => ledger.report(broken`internal-error: Nothing caught ${error?.stack}`);
   process.on('unhandledRejection', onError).on('uncaughtException', onError);
   try {
     // Without its undefined fields, the plan is what a user would write.
     const hasEnded = await inVirtualTime(plan.seed, () =>
-      new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run(),
+      drill
+        ? drill.perform(program)
+        : new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run(),
     );
     if (!hasEnded) ledger.report(broken`busy-loop: The run does not come to an end.`);
   } finally {
+    for (const cleanUp of drill?.cleanUps ?? []) cleanUp();
     process.off('unhandledRejection', onError).off('uncaughtException', onError);
   }
   return ledger;

@@ -27,7 +27,7 @@ export const GUARANTEES = {
   'Nothing is stranded':
     'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt',
   'Replies are true':
-    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal',
+    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal drill-failed',
   'One owner of a key':
     'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found burst-split',
   'A finished step stays finished':

@@ -1,0 +1,321 @@
+// Transactions, the outbox and the inbox need SQL, so these drills have a real SQLite file. It reads the virtual clock, and
+// responds without a delay or a fault.
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import Database from 'better-sqlite3';
+import { defineJob, Job, memory } from '../../../lib/index.js';
+import { migrateSqlQueue, sql } from '../../../lib/sql.js';
+import { sleep } from '../clock.js';
+import { type Drill, Task } from './drill.js';
+
+/** What `kinetis_now()` becomes on SQLite. */
+const REAL_NOW = "cast(round(unixepoch('subsec') * 1000) as integer)";
+
+const task = (label: string, ms?: number) => new Task({ label, ms });
+const Payment = defineJob('payment');
+
+/** Makes each statement of this Node process read the virtual clock. The library opens its own handles. */
+const { prepare } = Database.prototype;
+const withClock = new WeakSet();
+Database.prototype.prepare = function (text: string) {
+  if (!withClock.has(this)) withClock.add(this.function('virtual_now', () => BigInt(Date.now())));
+  return prepare.call(this, text.replaceAll(REAL_NOW, 'virtual_now()'));
+};
+
+async function openDatabase(drill: Drill, options = {}) {
+  // The backend remembers when it last let the event loop run, which is time 0 only in the first run of a process.
+  await sleep(100);
+  const folder = mkdtempSync(join(tmpdir(), 'kinetis-simulation-'));
+  const connection = { driver: 'sqlite', file: join(folder, 'queue.sqlite') } as const;
+  await migrateSqlQueue(connection, options);
+  const db = new Database(connection.file);
+  drill.cleanUps.push(() => (db.close(), rmSync(folder, { recursive: true })));
+  async function transact<T>(
+    end: 'commit' | 'rollback',
+    work: (options: { transaction: unknown }) => Promise<T>,
+  ) {
+    db.exec('begin immediate');
+    return work({ transaction: db }).finally(() => db.exec(end));
+  }
+  return { db, transact, backend: () => sql({ connection, leaseSeconds: 10, stateStore: true, ...options }) };
+}
+
+/** Pushes with every policy take turns at a key, in transactions that commit or roll back. */
+export async function transactions(drill: Drill) {
+  const { db, transact, backend } = await openDatabase(drill);
+  const connections = () => ({ default: backend() });
+  const client = await drill.connect(connections());
+  const { queue } = client;
+  const expected = [];
+  for (const uniqueKey of ['a', 'b', 'c']) {
+    let holder: { id: string; label: string };
+    for (const label of drill.some(4, 6, (index) => `${uniqueKey}${index}`)) {
+      const onDuplicate = drill.pick(['drop', 'join', 'replace']);
+      const end = drill.pick(['commit', 'commit', 'rollback', undefined]);
+      const push = (options = {}) =>
+        queue.push(task(label), { uniqueKey, onDuplicate, track: true, ...options });
+      const pushTwice = async (options) => [
+        await push(options),
+        await push({ ...options, onDuplicate: 'join' }),
+      ];
+      const [id, joined] = await (end ? transact(end, pushTwice) : pushTwice({}));
+      const isNew = holder === undefined || onDuplicate === 'replace';
+      const reply = id && (id === holder?.id ? 'joined' : 'new');
+      drill.expect(
+        `The reply to ${label} with ${onDuplicate}`,
+        reply,
+        isNew ? 'new' : { drop: null, join: 'joined' }[onDuplicate],
+      );
+      drill.expect('Whether a second push joins the holder', joined === (id ?? holder.id), true);
+      if (isNew && end !== 'rollback') holder = { id, label };
+    }
+    if (holder) expected.push(holder.label);
+  }
+  for (const end of ['commit', 'rollback']) {
+    await transact(end, (options) =>
+      queue.batch([task(`member-${end}`)], { ...options, onSuccess: task(`callback-${end}`) }),
+    );
+    if (end === 'commit') expected.push('member-commit', 'callback-commit');
+  }
+
+  // This handler commits its job's end with its own work, and then throws.
+  db.exec('create table payments (label text)');
+  async function pay({ data }, delivery) {
+    await transact('commit', async (options) => {
+      db.prepare('insert into payments values (?)').run(data.label);
+      await delivery.complete({ ...options, result: 'paid' });
+    });
+    throw new Error('Planned.');
+  }
+  const handlers = [[Payment, pay]];
+  const workers = [
+    await drill.worker({ connections, handlers }),
+    await drill.worker({ connections, handlers }),
+  ];
+  await sleep(3_000);
+  drill.expect('The jobs that have run', drill.labels, expected.sort());
+  const batch = await queue.batch([{ job: new Payment({ label: 'paid' }), track: true, maxAttempts: 3 }]);
+  drill.expect('The batch of a completed job', (await batch.wait()).state, 'succeeded');
+  drill.expect('Its payments', db.prepare('select label from payments').pluck().all(), ['paid']);
+
+  await queue.push(task('running', 2_000), { uniqueKey: 'd', track: true });
+  await sleep(1_000);
+  for (const label of ['replaced', 'replacement'])
+    await transact('commit', (options) =>
+      queue.push(task(label), { uniqueKey: 'd', onDuplicate: 'replace', ...options }),
+    );
+  await sleep(4_000);
+  const [running, replacement] = ['running', 'replacement'].map((label) => drill.runsOf(label));
+  drill.expect('The runs of a replaced job', drill.runsOf('replaced'), []);
+  drill.expect(
+    'Whether its replacement has waited for the running job',
+    replacement.map(({ at }) => at >= running[0].endedAt),
+    [true],
+  );
+  for (const worker of workers) await worker.stop();
+  await client.close();
+}
+
+/** Jobs wait in the outbox while their queue's server is down. Some are moved or cancelled there. */
+export async function outboxes(drill: Drill) {
+  const { transact, backend } = await openDatabase(drill);
+  drill.ledger.settings.backendOptions = { outbox: 'db', stateStore: 'db' };
+  const connections = (process?) => ({ default: drill.connections(process).default, db: backend() });
+  const client = await drill.connect(connections());
+  const { queue, admin } = client;
+  const stage = (label: string, end = 'commit', options = {}) =>
+    transact(end, (given) => queue.push(task(label), { ...given, ...options }));
+  const expected = [];
+  for (const label of drill.some(4, 8, (index) => `job${index}`)) {
+    const end = label === 'job0' ? 'commit' : drill.pick(['commit', 'commit', 'rollback']);
+    await stage(label, end, { track: drill.pick([true, undefined]) });
+    if (end === 'commit') expected.push(label);
+  }
+  drill.expect(
+    'The demand of the staged jobs',
+    (await admin.demand({ queues: ['default'] })).total,
+    expected.length,
+  );
+  drill.expect('The cancellation of a staged job', await admin.cancel(await stage('cancelled')), true);
+  const dueAt = Date.now() + 9_000;
+  drill.expect(
+    'The move of a staged job',
+    await admin.reschedule(await stage('moved'), { delaySeconds: 9 }),
+    true,
+  );
+  for (const label of ['keyed', 'duplicate'])
+    await stage(label, 'commit', { uniqueKey: 'a', delaySeconds: 9 });
+
+  const direct = await drill.connect({ default: backend() });
+  drill.expect('The demand of the connection that holds the outbox', (await direct.admin.demand()).total, 0);
+  await sleep(1_500);
+  const { level } = (await admin.findings({ queues: ['default'], waitedSeconds: 1 })).find(
+    ({ topic }) => topic === 'outbox',
+  );
+  drill.expect('The finding of an outbox that nobody relays', level, 'problem');
+
+  const type = drill.pick(['refuse', 'lose-request']);
+  drill.servers.arm(undefined, [{ type, onlyWrites: true, rate: 1, forMs: 3_000 }]);
+  const workers = [await drill.worker({ connections }), await drill.worker({ connections })];
+  await sleep(2_500);
+  drill.expect('The jobs that have run in the outage', drill.labels, []);
+  drill.expect(
+    'Whether the outage is logged',
+    drill.warnings.some(({ event }) => event === 'outbox.failing'),
+    true,
+  );
+  await drill.expectSoon(
+    'The jobs that have run after it',
+    () => drill.labels,
+    [...expected, 'keyed', 'moved'],
+    20_000,
+  );
+  drill.expect('Whether the moved job has waited', drill.runsOf('moved')[0].at >= dueAt, true);
+
+  drill.servers.arm(undefined, [{ type: 'reject', rate: 1, forMs: 2_000 }]);
+  const rejected = await stage('rejected', 'commit', { track: true });
+  await drill.expectSoon(
+    'The state of a job that its queue rejects',
+    async () => (await queue.job(rejected).status()).state,
+    'failed',
+  );
+
+  await direct.queue.push(task('stray'), { queue: 'kinetis-outbox-default' });
+  const failedCount = async () => (await direct.admin.failed.list()).jobs.length;
+  await drill.expectSoon('The failed rows of the outbox, with one that is no staged job', failedCount, 2);
+  const { ended } = await client.workers.start({ connection: 'db', queues: ['kinetis-outbox-default'] });
+  drill.expect('Whether a worker on the outbox fails', (await ended).exitCode > 0, true);
+  const withoutSql = { ...connections(), db: memory() };
+  await drill.expectError(
+    'An outbox without SQL',
+    () => drill.connect(withoutSql),
+    'QueueConfigurationException',
+  );
+  for (const worker of workers) await worker.stop();
+  await Promise.all([client.close(), direct.close()]);
+}
+
+class Invoice {
+  constructor(
+    readonly label: string,
+    readonly dueAt: Date,
+    readonly account: bigint,
+  ) {}
+}
+Reflect.defineMetadata('design:paramtypes', [String, Date, BigInt], Invoice);
+Job()(Invoice);
+
+const INVOICE = { dueAt: '2030-05-01 09:30:00+02', account: 4711 };
+const INVALID_ROWS = [
+  { name: 'task', args: '{"label":"bad"}', queue: 'no queue!' },
+  { name: 'task', args: '{"label":"bad"}', metadata: '{"bullmq":"1"}' },
+  { name: 'task', args: '{"label":' },
+  { name: 'task', args: '{"label":"bad"}', priority: 1_000 },
+  { name: 'Invoice', args: '"{}"' },
+];
+/** These wait ten minutes for a deploy. */
+const UNFIT_ROWS = [
+  { name: 'Unknown' },
+  { name: 'Invoice', args: '{"label":"bad"}' },
+  { name: 'Invoice', args: JSON.stringify({ ...INVOICE, label: 'bad', acount: 1 }) },
+  { name: 'task', args: '{"label":"bad","ids":[9007199254740993]}' },
+  { name: 'task', args: '{"label":"bad","at":{"$date":"2030-05-01 09:30"}}' },
+];
+
+function insert(db: Database.Database, row: object) {
+  // The column's default would come from the real clock.
+  const values = { ...row, inserted_at: Date.now() };
+  const names = Object.keys(values);
+  db.prepare(`insert into kinetis_queue_inbox (${names}) values (${names.map((name) => `@${name}`)})`).run(
+    values,
+  );
+}
+
+const rowOf = (label: string, columns = {}) => ({
+  name: 'task',
+  args: JSON.stringify({ label }),
+  ...columns,
+});
+
+/** Each good row of the inbox gives one job, next to rows that are rolled back, delayed, duplicates or invalid. */
+export async function inboxes(drill: Drill) {
+  const { db, transact, backend } = await openDatabase(drill, { inbox: true });
+  const connections = () => ({ default: backend() });
+  const client = await drill.connect(connections());
+  const { admin } = client;
+  const labels = drill.some(3, 8, (index) => `job${index}`);
+  const dueAt = Date.now() + 3_000;
+  const rows = [
+    ...labels.map((label) => rowOf(label, { priority: drill.integer(-5, 5), metadata: '{"tenant":"acme"}' })),
+    ...['keyed', 'keyed'].map((label) =>
+      rowOf(label, { unique_key: 'a', run_at: new Date(dueAt).toISOString() }),
+    ),
+    { name: 'Invoice', args: JSON.stringify({ ...INVOICE, label: 'invoice' }) },
+    ...INVALID_ROWS,
+    ...UNFIT_ROWS,
+  ];
+  for (const row of drill.sample(rows, rows.length)) insert(db, row);
+  await transact('rollback', async () => insert(db, rowOf('rolled-back')));
+  drill.expect('The demand of the rows', (await admin.demand()).total, rows.length);
+
+  const invoices = [];
+  const handlers = [
+    [Invoice, (invoice) => void invoices.push([invoice.dueAt.toISOString(), String(invoice.account)])],
+  ];
+  const workers = [
+    await drill.worker({ connections, handlers }),
+    await drill.worker({ connections, handlers }),
+  ];
+  await sleep(5_000);
+  drill.expect('The jobs that have run', drill.labels, [...labels, 'keyed']);
+  drill.expect('Whether the delayed row has waited', drill.runsOf('keyed')[0].at >= dueAt, true);
+  drill.expect('The arguments of the invoice', invoices, [['2030-05-01T07:30:00.000Z', '4711']]);
+  const failedCount = async () => (await admin.failed.list({ limit: 50 })).jobs.length;
+  drill.expect('The rows that have failed at once', await failedCount(), INVALID_ROWS.length);
+  drill.expect(
+    'Whether a finding names the postponed rows',
+    (await admin.findings({ waitedSeconds: 1 })).some(({ cause }) => cause === 'inbox'),
+    true,
+  );
+  for (const worker of workers) await worker.stop();
+
+  await sleep(601_000);
+  const last = await drill.worker({ connections, handlers });
+  await drill.expectSoon(
+    'The rows that have failed after ten minutes',
+    failedCount,
+    INVALID_ROWS.length + UNFIT_ROWS.length,
+  );
+  drill.expect('The jobs that have run by then', drill.labels, [...labels, 'keyed']);
+  await last.stop();
+  await client.close();
+}
+
+const Tracked = defineJob('tracked', { track: true });
+
+/** A keyed row waits for a separate state store that is down, and a trigger rejects another. Neither holds up the rest. */
+export async function stuckRows(drill: Drill) {
+  Object.assign(drill.ledger.settings, { profile: 'separate-store', isDurable: true });
+  const { db, backend } = await openDatabase(drill, { inbox: true, stateStore: 'state' });
+  const connections = (process) => ({ default: backend(), state: drill.connections(process).state });
+  const handlers = [[Tracked, ({ data }) => drill.work(data)]];
+  const worker = await drill.worker({ connections, handlers });
+  await sleep(1_000);
+  db.exec(`create trigger no_poison before insert on kinetis_queue_jobs when new.body like '%poison%'
+    begin select raise(abort, 'Planned.'); end`);
+  const labels = drill.some(2, 6, (index) => `job${index}`);
+  const rows = [
+    ...labels.map((label) => rowOf(label)),
+    rowOf('keyed', { name: 'tracked', unique_key: 'a' }),
+    rowOf('poison'),
+  ];
+  drill.servers.arm(undefined, [{ type: 'refuse', server: 'store', rate: 1, forMs: 8_000 }]);
+  for (const row of drill.sample(rows, rows.length)) insert(db, row);
+  await sleep(7_000);
+  drill.expect('The jobs that have run in the outage', drill.labels, labels);
+  await drill.expectSoon('The jobs that have run after it', () => drill.labels, [...labels, 'keyed'], 35_000);
+  const count = (table: string) => db.prepare(`select count(*) from kinetis_queue_${table}`).pluck().get();
+  drill.expect('The rows that are left or have failed', count('inbox') + count('failed_jobs'), 1);
+  await worker.stop();
+}
