@@ -112,12 +112,9 @@ export async function idleQueues(drill: Drill) {
   });
   await drill.expectError('The demand of no queue', () => admin.demand({ queues: [] }));
   await drill.worker();
-  await drill.expectSoon('The demand with a worker', demand, { total: 0, background: 0 });
-  drill.expect(
-    'What that worker has done',
-    [drill.labels, (await batch.status()).reason],
-    [keys, 'never-sealed'],
-  );
+  const done = async () => [drill.labels, (await batch.status()).reason];
+  await drill.expectSoon('What a worker has done', done, [keys, 'never-sealed']);
+  await drill.expectSoon('The demand after that', demand, { total: 0, background: 0 });
 }
 
 /** Monitored workers run jobs, and one of them is killed. Another application's worker lacks their class. */
