@@ -191,10 +191,10 @@ export class Job {
   }
 }
 
-/** Describes a violation, as in broken`rule: Text.` It concerns the jobs that the text names. */
+/** Describes a violation, as in broken`rule: Text.` */
 export function broken(strings: TemplateStringsArray, ...values: unknown[]) {
   const [, rule, text] = String.raw(strings, ...values).match(/^(.*?): (.*)/s);
-  return { rule, text, jobs: values.flat().filter((value) => value instanceof Job) };
+  return { rule, text };
 }
 
 export type Violation = ReturnType<typeof broken>;

@@ -139,6 +139,17 @@ export const featureMutants: SourceMutants = {
       'does not repeat a job that succeeds and leaves the history before it is settled',
     ),
   },
+  'a push takes a key without defeating the push that waits for its ended holder': {
+    patches: [code('features/keys/keyed-pushes', 'uncontended(withOwn, view.now)', 'withOwn')],
+    caughtBy: caughtBy(
+      'keys/ties',
+      'accept one job, if the holder was cancelled before its key had a record (no group)',
+    ),
+  },
+  'a retry that does not take place keeps its key': {
+    patches: [code('features/keys/failed-jobs', '!isActive(await holders.readStatus(id))', 'false')],
+    caughtBy: caughtBy('keys/ties', 'does not delay a replacement that arrived during retryAll()'),
+  },
   'a member of a cancelled batch keeps its key': {
     patches: [code('features/keys/ownership', 'isBatchCancelled || ', '')],
     caughtBy: caughtBy('keys/ownership', 'frees the keys of a cancelled batch for a join (tracked: true)'),
