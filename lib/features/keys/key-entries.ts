@@ -37,7 +37,10 @@ export interface KeyedEntry {
   readonly isOrdered: boolean;
   /** An ordered replacement is always placed. For any other entry, each try decides that again. */
   isPlaced: boolean;
-  /** The backend's holder is looked up before the insert, which would store the later jobs of an ordered group without this one. */
+  /**
+   * The backend's holder is looked up before the insert. In an ordered group, the insert would store the later jobs without this one.
+   * In a large call that has had conflicts, this keeps the duplicates out of the commit.
+   */
   asksBackendFirst: boolean;
   /** An earlier entry that replaces the key's job. This entry is its duplicate. */
   readonly duplicateOf: KeyedEntry | undefined;

@@ -56,7 +56,7 @@ import {
   type Read,
   standingOf,
 } from './ownership.js';
-import { canPlaceBehind, conditionsOfPlace, contendersOfOrdered } from './placing-behind.js';
+import { canPlaceBehind, conditionsOfPlace, contendersOfOrdered, noteHolder } from './placing-behind.js';
 
 const LOOKUPS_AT_ONCE = 100;
 /** A push is repeated for this long while its key keeps changing, is reserved, or is about to be freed. */
@@ -75,7 +75,6 @@ export class KeyedPush {
   /** In a transaction, SQL combines the lookups that pass the same object. */
   readonly #findOptions: Record<'drop' | 'join', FindOptions>;
   #tries = 0;
-  #isSingle = false;
 
   constructor(parts: KeyParts, options: CommitOptions = {}, rule?: KeyRule) {
     this.#parts = parts;
@@ -93,7 +92,6 @@ export class KeyedPush {
     const entries = entriesOf(this.#parts, jobs, policies, this.#options.transaction);
     const error = problemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
-    this.#isSingle = jobs.length === 1;
     const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
     for (let open = entries.filter(({ duplicateOf }) => !duplicateOf); open.length > 0; this.#tries += 1) {
       try {
@@ -120,6 +118,14 @@ export class KeyedPush {
 
   get #mayGuess(): boolean {
     return this.#tries === 0 && this.#rule !== undefined && !this.#isInTransaction;
+  }
+
+  /**
+   * While workers drain the keys of a large call, one of their records has always just changed. So from the third try on, it checks
+   * only the records of keys that had a holder just before. No push can be about to wait behind the holder of any other key.
+   */
+  get #checksEveryRecord(): boolean {
+    return this.#tries <= 1 || this.#isInTransaction;
   }
 
   async #try(entries: readonly KeyedEntry[]): Promise<void> {
@@ -185,6 +191,7 @@ export class KeyedPush {
     };
     let views: readonly KeyWithIntents[];
     try {
+      if (!this.#checksEveryRecord) await this.#inTurns(entries, (entry) => noteHolder(this.#parts, entry));
       views = await Promise.all(entries.map(recordOf));
     } catch (error) {
       if (!isNotSetUp(error)) this.#continueWithoutRecords(entries, error);
@@ -245,8 +252,7 @@ export class KeyedPush {
     const withOwn = this.#rule ? withLast(state, JSON.parse(entry.job.body) as JobBody) : state;
     const taken = uncontended(withOwn, view.now);
     if (taken === state) {
-      // While workers drain the keys of a large call, one of their records has always just changed.
-      if (this.#tries <= 1 || this.#isSingle)
+      if (this.#checksEveryRecord || entry.asksBackendFirst || state.sent.length > 0)
         entry.conditions?.checks.push(records.replacementOf(key, view, null));
     } else if (isReserved(state, view.now)) entry.conditions = null;
     else

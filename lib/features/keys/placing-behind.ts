@@ -1,5 +1,6 @@
 // Places a push with `drop` or `join` behind the jobs of its key that are cancelled or ending. See placing.ts.
 import { isNotSetUp, type JobBody, type StateWrite } from '../../contract/index.js';
+import type { Holders } from './holders.js';
 import { type KeyedEntry, type KeyParts, offerOf } from './key-entries.js';
 import {
   keepingSent,
@@ -9,7 +10,7 @@ import {
   reserved,
   UNUSED_KEY,
 } from './key-record.js';
-import type { Contenders } from './ownership.js';
+import type { Contenders, Holder } from './ownership.js';
 
 /** Like `Holders.contenders()`, without the job itself, which an earlier call may have stored. */
 export async function contendersOfOrdered(
@@ -17,14 +18,19 @@ export async function contendersOfOrdered(
   { job, key }: KeyedEntry,
   state: KeyRecord,
 ): Promise<Contenders> {
-  const [recorded, queued] = await Promise.all([
-    holders.inRecord(state),
-    // A pusher may lack the permission to read jobs.
-    holders
-      .inBackend(key as string)
-      .catch((error: unknown) => (isNotSetUp(error) ? null : Promise.reject(error))),
-  ]);
+  const [recorded, queued] = await Promise.all([holders.inRecord(state), queuedHolderOf(holders, key)]);
   return { ...recorded, queued: queued?.id === job.id ? null : queued };
+}
+
+export async function noteHolder({ holders }: KeyParts, entry: KeyedEntry): Promise<void> {
+  entry.asksBackendFirst ||= (await queuedHolderOf(holders, entry.key)) !== null;
+}
+
+/** A pusher may lack the permission to read jobs. */
+function queuedHolderOf(holders: Holders, key: string | null): Promise<Holder | null> {
+  return holders
+    .inBackend(key as string)
+    .catch((error: unknown) => (isNotSetUp(error) ? null : Promise.reject(error)));
 }
 
 /**

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { endsWithin } from '../../../lib/internal/deadline.js';
 import { sleep } from '../../../lib/internal/time.js';
 import { deferred, eventually } from '../../support/eventually.js';
-import { type CrashPoint, forEachCrashPoint, freezing } from '../../support/crash-points.js';
+import { type CrashPoint, forEachCrashPoint, freezing, freezingAt } from '../../support/crash-points.js';
 import { job, openSite } from '../../support/site.js';
 import { useVirtualTime } from '../../support/time.js';
 import { BROKER, Order, shop } from '../steps/support.js';
@@ -50,6 +50,37 @@ describe('two pushes while a cancelled holder leaves its queue', () => {
       expect((await site.runAll()).filter((label) => label !== 'old')).toEqual([second ? 'second' : 'first']);
     }),
   );
+
+  it('accept one job, if one is part of a large call that has had conflicts', () =>
+    atEachCall(async (crash) => {
+      const site = await openSite();
+      const id = await site.queue.push(job('old'), { ...KEYED, track: true });
+      const [{ receipt }] = await site.servers.jobs.reserve(['default'], 1);
+      await site.queue.job(id).cancel();
+
+      const bulk = freezing(crash);
+      let conflicts = 0;
+      const conflicting = async (name, call, args) =>
+        name === 'commit' && (conflicts += 1) <= 2
+          ? { status: 'conflict' }
+          : bulk.intercept(name, call, args);
+      const entries = ['k', 'other'].map((uniqueKey) => ({ job: job(), uniqueKey }));
+      const first = site.process(conflicting, { keepsStore: true }).queue.pushMany(entries);
+      await crash.run(() => first);
+      let lookups = 0;
+      const single = freezingAt((name) => name === 'commit' && lookups > 1);
+      const counting = (name, call, args) => (
+        (lookups += Number(name === 'findByKey')),
+        single.intercept(name, call, args)
+      );
+      const second = site.process(counting, { keepsStore: true }).queue.push(job(), KEYED);
+      await Promise.race([second, single.frozen]);
+      await site.servers.jobs.settle([{ operation: 'ack', receipt, followUps: [] }]);
+      bulk.thaw();
+      const [firstId] = await first;
+      single.thaw();
+      expect([firstId, await second].filter((each) => each !== null)).toHaveLength(1);
+    }));
 });
 
 it('a replacement in an ordered group removes the old job, even if it is cancelled during its push', () =>
