@@ -5,7 +5,7 @@ import { calendars } from './calendars.js';
 import { blockers, deploys, namesakes } from './deploys.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
-import { inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
+import { changingRows, inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
 
 export const DRILLS = {
   calendars,
@@ -23,6 +23,7 @@ export const DRILLS = {
   outboxes,
   inboxes,
   stuckRows,
+  changingRows,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */

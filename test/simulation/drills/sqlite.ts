@@ -38,7 +38,8 @@ async function openDatabase(drill: Drill, options = {}) {
     db.exec('begin immediate');
     return work({ transaction: db }).finally(() => db.exec(end));
   }
-  return { db, transact, backend: () => sql({ connection, leaseSeconds: 10, stateStore: true, ...options }) };
+  const backend = (own = {}) => sql({ connection, leaseSeconds: 10, stateStore: true, ...options, ...own });
+  return { db, transact, backend };
 }
 
 /** Pushes with every policy take turns at a key, in transactions that commit or roll back. */
@@ -318,4 +319,51 @@ export async function stuckRows(drill: Drill) {
   const count = (table: string) => db.prepare(`select count(*) from kinetis_queue_${table}`).pluck().get();
   drill.expect('The rows that are left or have failed', count('inbox') + count('failed_jobs'), 1);
   await worker.stop();
+}
+
+/** Rows that replace a job arrive in bursts, also while it runs. A trigger keeps one other row from being deleted. */
+export async function changingRows(drill: Drill) {
+  const { db, backend } = await openDatabase(drill, { inbox: true });
+  const connections = () => ({ default: backend() });
+  const client = await drill.connect(connections());
+  const workers = [await drill.worker({ connections }), await drill.worker({ connections })];
+  db.exec(`create trigger keep before delete on kinetis_queue_inbox when old.args like '%kept%'
+    begin select raise(ignore); end`);
+  const invalid = [
+    rowOf('no-key', { on_duplicate: 'replace' }),
+    rowOf('no-policy', { unique_key: 'c', on_duplicate: 'join' }),
+    { name: 'task', args: `${'['.repeat(2_000)}${']'.repeat(2_000)}` },
+  ];
+  for (const row of [...invalid, rowOf('kept')]) insert(db, row);
+
+  const lastChanges = new Map<string, string>();
+  for (const index of drill.some(8, 20, (each) => each)) {
+    const key = drill.pick(['a', 'b']);
+    const args = JSON.stringify({ label: `${key}${index}`, ms: drill.pick([30, 1_500]), prices: { 7: 100 } });
+    insert(db, { name: 'task', args, unique_key: key, on_duplicate: 'replace' });
+    lastChanges.set(key, `${key}${index}`);
+    await sleep(drill.pick([0, 0, 200, 1_200]));
+  }
+  await sleep(10_000);
+  for (const [key, label] of lastChanges) {
+    const runs = drill.runs.filter((run) => run.label.startsWith(key));
+    drill.expect(`The last run of the key ${key}`, runs.at(-1)?.label, label);
+    const overlapping = runs.filter(({ at }, index) => at < (runs[index - 1]?.endedAt ?? 0));
+    drill.expect('Its runs that overlap', overlapping, []);
+  }
+  drill.expect('The failed rows', (await client.admin.failed.list()).jobs.length, invalid.length);
+  drill.expect('The runs of a row that cannot be deleted', drill.runsOf('kept'), []);
+  db.exec('drop trigger keep');
+  await drill.expectSoon('Its runs once it can', () => drill.runsOf('kept').length, 1, 35_000);
+  for (const worker of workers) await worker.stop();
+
+  const withoutStore = () => ({ default: backend({ stateStore: false }) });
+  const last = await drill.worker({ connections: withoutStore });
+  insert(db, rowOf('no-store', { unique_key: 'd', on_duplicate: 'replace' }));
+  insert(db, { name: 'task', args: JSON.stringify(JSON.stringify({ label: 'twice' })) });
+  const failedCount = async () => (await client.admin.failed.list()).jobs.length;
+  await drill.expectSoon('The failed rows without a state store', failedCount, invalid.length + 1);
+  await drill.expectSoon('The runs of a row that was encoded twice', () => drill.runsOf(undefined).length, 1);
+  await last.stop();
+  await client.close();
 }
