@@ -248,11 +248,20 @@ export function planFor({ plans }: ScheduleState, rules: Rules): Plan | undefine
   return plans.find((each) => isSameTiming(each, rules) && hasSameBounds(each, rules));
 }
 
-/** Drops a declaration's plan if a later one has changed its bounds. A rollback then continues from that later plan. */
-export function withoutOutdated(state: ScheduleState, rules: Rules): ScheduleState {
+/**
+ * Drops a declaration's plan if a later one has changed its bounds. A rollback then continues from that later plan. A plan that
+ * has not ended stays while workers declare it, because it may have due times that an ended later plan would skip.
+ */
+export function withoutOutdated(state: ScheduleState, rules: Rules, now: number): ScheduleState {
   const plan = planFor(state, rules);
   const latest = state.plans.findLast((each) => isSameTiming(each, rules));
-  return plan === latest ? state : { ...state, plans: state.plans.filter((each) => each !== plan) };
+  if (plan === undefined || plan === latest) return state;
+  const isInUse = !hasEnded(state, plan, now) && now < plan.seenAt + 2 * SEEN_EVERY_MS;
+  return isInUse ? state : { ...state, plans: state.plans.filter((each) => each !== plan) };
+}
+
+function hasEnded(state: ScheduleState, plan: Plan, now: number): boolean {
+  return (plan.endAt ?? Infinity) < now || runsLeft(state, plan) <= 0;
 }
 
 /** Stores a plan in a schedule, which may be new. An unchanged timing keeps its place and its missed times. */
@@ -286,8 +295,8 @@ async function startAfter(
   if (previous === undefined) return { since: now };
   const { since, everySeconds, endAt = Infinity } = previous;
   const ended = previous.ended?.filter(({ to }) => to > state.cursor) ?? [];
-  const hasEnded = endAt < now || runsLeft(state, previous) <= 0;
-  if (!hasEnded || hasSameBounds(previous, given)) return ended.length > 0 ? { since, ended } : { since };
+  if (!hasEnded(state, previous, now) || hasSameBounds(previous, given))
+    return ended.length > 0 ? { since, ended } : { since };
   // The due times that were missed before the end stay open, so `since` cannot move past them.
   if ((await upcomingOf(name, state, previous)).first !== Infinity)
     return { since, ended: [...ended.filter(({ from }) => from < endAt), { from: endAt, to: now }] };

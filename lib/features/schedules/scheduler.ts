@@ -281,7 +281,7 @@ export class Scheduler implements WorkerFeature {
   #see(schedule: DeclaredSchedule, known: StateView): Promise<ScheduleView> {
     const isStarting = !this.#idle.has(schedule.name);
     const change = (stored: ScheduleState | null, now: number) => {
-      const state = stored && isStarting ? withoutOutdated(stored, schedule.rules) : stored;
+      const state = stored && isStarting ? withoutOutdated(stored, schedule.rules, now) : stored;
       const plan = state?.template === null ? this.fireable(schedule.name, state)?.plan : undefined;
       return plan !== undefined && plan.retiredAtCursor === undefined && now < plan.seenAt + SEEN_EVERY_MS
         ? undefined

@@ -146,3 +146,18 @@ test.each([{ maxRuns: 1 }, { endAt: at(1.5) }])(
     expect(minutesOf(fired)).toEqual([1, 5, 6, 7, 8, 9, 10, 11, 12]);
   },
 );
+
+test('an old worker that restarts during a deploy costs the extended schedule no due time', async () => {
+  const site = await timedSite(at(0).toISOString());
+  const bill = { name: 'bill', cron: '* * * * *', missed: 'all' } as const;
+  const fired: string[] = [];
+  async function startAt(minutes: number, bounds = {}) {
+    site.set(at(minutes).toISOString());
+    fired.push(...(await site.process([{ ...bill, ...bounds }]).fire()));
+  }
+  for (const minutes of [0, 1, 4.2]) await startAt(minutes, { maxRuns: 1 });
+  await startAt(4.5);
+  await startAt(4.75, { maxRuns: 1 });
+  await startAt(5.25);
+  expect(minutesOf(fired)).toEqual([1, 5]);
+});
