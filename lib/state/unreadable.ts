@@ -19,6 +19,12 @@ export class UnreadableRecord extends ServerRefused {
   }
 }
 
+/** For a call on many jobs, which leaves out the one that has such a record. Rethrows any other error. */
+export function ignoreUnreadable(error: unknown): null {
+  if (error instanceof UnreadableRecord) return null;
+  throw error;
+}
+
 /** Limits what the unreadable timers of one connection cost a process. Times are on the store's clock. */
 export class UnreadableTimers {
   readonly #reported = new Set<string>();

@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from 'vitest';
 import type { StateWrite } from '../../lib/contract/index.js';
 import type { TimerReport } from '../../lib/state/index.js';
 import { timedSite } from '../features/schedules/support.js';
-import { manualSite } from '../features/steps/support.js';
+import { BROKER, manualSite } from '../features/steps/support.js';
 import type { FeatureFixture, Servers } from '../support/feature-fixture.js';
 import { job } from '../support/site.js';
 
@@ -180,6 +180,40 @@ describe('a job whose record is unreadable runs once the record can be read', ()
     await repair();
     await site.passEach(100, 3);
     expect(site.ran).toEqual(['a', 'b', 'end']);
+  });
+});
+
+describe('an unreadable record does not keep a call from the other jobs', () => {
+  async function open(memory = {}) {
+    const site = await manualSite(undefined, memory);
+    return { site, queue: site.main.queue, here: { queue: site.name }, damage: watchWrites(site.servers) };
+  }
+
+  test('in retryAll()', async () => {
+    const { site, queue, here, damage } = await open(BROKER);
+    site.plain = () => Promise.reject(new Error('No.'));
+    await queue.push(job('keyed'), { ...here, uniqueKey: 'k', track: true });
+    await queue.push(job('plain'), here);
+    await site.drain();
+    await damage(/kinetis:key:/);
+    expect(await site.main.admin.failed.retryAll(here)).toMatchObject({ retried: 1 });
+  });
+
+  test('in a list of batches', async () => {
+    const { site, queue, here, damage } = await open();
+    const { id } = await queue.batch([{ job: job(), ...here }], { deadlineSeconds: 10 });
+    await damage(/:states:/);
+    site.clock.ms += 20_000;
+    expect((await site.main.admin.batches.list({ state: 'running' })).batches).toMatchObject([{ id }]);
+  });
+
+  test("in a list of a broker's jobs", async () => {
+    const { site, queue, here, damage } = await open(BROKER);
+    await site.begin((steps) => steps.sleep('rest', { seconds: 100 }));
+    const id = await queue.push(job(), { ...here, track: true });
+    await damage(/kinetis:steps:/);
+    const { jobs } = await site.main.admin.search({ queues: [site.name], states: ['ready'] });
+    expect(jobs).toContainEqual(expect.objectContaining({ id }));
   });
 });
 

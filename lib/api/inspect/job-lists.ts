@@ -17,6 +17,7 @@ import { runGroupOf, Steps, stepStatusOf } from '../../features/steps/index.js';
 import { isFinished, stateIn, type TrackedJobState, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
+import { ignoreUnreadable } from '../../state/index.js';
 import { type JobSummary, lastRunIn, Summarizer } from './job-summary.js';
 import { type ListedJob, type ListReaders, listReaders, recordReaders } from './list-readers.js';
 import { stagedJobOf } from './locate.js';
@@ -235,7 +236,9 @@ export class Lists {
     if (this.connection.hasStateStore)
       return recordReaders(records, records.groupOf(queue, state), positions, async (id, record, view) => {
         const mayBeParked = state === 'waiting' && record.stepsSeconds !== undefined;
-        const run = mayBeParked ? await this.connection.feature(Steps).parking.records.read(id) : null;
+        const run = mayBeParked
+          ? await this.connection.feature(Steps).parking.records.read(id).catch(ignoreUnreadable)
+          : null;
         return run?.value?.job && run.value.state !== 'queued'
           ? null
           : this.summarizer.ofRecord(id, record, view);

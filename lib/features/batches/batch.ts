@@ -3,7 +3,7 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { must, oneOf, strictOptions } from '../../internal/options.js';
 import type { InCall, PushableJob, Usage } from '../../jobs/index.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
-import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
+import { ignoreUnreadable, PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
 import { type BatchNode, MAX_NODES, NodeReader } from './batch-nodes.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
@@ -281,7 +281,9 @@ export class BatchList {
     const { state, limit, cursor } = parseArgument('batches.list()', LIST_OPTIONS, options);
     const page = await this.#records.list(`batch:${state}`, limit, cursor);
     const statuses = await Promise.all(
-      page.views.map(async (view) => statusIn(view.id, await this.#records.withDeadline(view.id, view))),
+      page.views.map(async (view) =>
+        statusIn(view.id, (await this.#records.withDeadline(view.id, view).catch(ignoreUnreadable)) ?? view),
+      ),
     );
     return { batches: statuses.filter((status) => status !== null), cursor: page.cursor };
   }

@@ -104,7 +104,9 @@ export class Converter {
     if (finding !== null && finding.level !== 'ok') {
       const text = `The ${finding.message}. To fix it, ${finding.mend}.`;
       if (finding.level === 'problem') throw new QueueConfigurationException(text);
-      this.#rules.warnOnce(`Rows may stay in the inbox. ${text}`);
+      this.#rules.warnOnce(
+        `Rows may stay in the inbox, and one that a worker can see but not update holds up all later rows. ${text}`,
+      );
     }
     this.#nextSecurityCheckAt = performance.now() + SECURITY_INTERVAL_MS;
   }

@@ -6,6 +6,7 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { inParts, jobIn } from '../../queue/index.js';
+import { ignoreUnreadable } from '../../state/index.js';
 import { type FailedJobChanges, findOnceSettled, isActive } from '../tracking/index.js';
 import { keyRecordIdOf, retried, retryWithdrawn } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
@@ -96,7 +97,9 @@ export function retriesWithKeys(
       const counts = { retried: 0, duplicates: 0 };
       for (let cursor: string | null | undefined; cursor !== null;) {
         const page = await backend.listFailed(cursor === undefined ? query : { ...query, cursor });
-        const releases = await Promise.all(page.jobs.map((job) => takeKey(parts, job, taken)));
+        const releases = await Promise.all(
+          page.jobs.map((job) => takeKey(parts, job, taken).catch(ignoreUnreadable)),
+        );
         for (const [index, job] of page.jobs.entries()) {
           const release = releases[index];
           if (release) free.push({ id: job.id, queue: job.queue, release });

@@ -1,5 +1,12 @@
 import type { QueuedJob } from '../../contract/index.js';
-import { ABSENT, type Hold, Records, type RecordView, type Report } from '../../state/index.js';
+import {
+  ABSENT,
+  type Hold,
+  ignoreUnreadable,
+  Records,
+  type RecordView,
+  type Report,
+} from '../../state/index.js';
 import { adoptInOrder, type AdoptionParts } from './adoption.js';
 import {
   type Intent,
@@ -83,7 +90,9 @@ export class Intents {
         ({ name }) => INTENT_PREFIXES.some((prefix) => name.startsWith(prefix)) && !seen.has(name),
       );
       for (const { name } of found) seen.add(name);
-      await Promise.all(found.map((record) => this.#fire(this.records.viewOf({ now, record }))));
+      await Promise.all(
+        found.map((record) => this.#fire(this.records.viewOf({ now, record })).catch(ignoreUnreadable)),
+      );
       hasNew = found.length > 0;
     }
   }

@@ -1,5 +1,6 @@
 import type { MikroORM } from '@mikro-orm/core';
 import { describe, expect, it } from 'vitest';
+import { ClearableQueue } from '../../../lib/api/index.js';
 import { hashUniqueKey, type PushOptions } from '../../../lib/queue/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { FeatureFixture, firedBy } from '../../support/feature-fixture.js';
@@ -11,6 +12,15 @@ import { COMMITTED, memoryOutbox, OutboxFixture } from '../outbox/outbox-fixture
 
 const REPLACE = { uniqueKey: 'k', onDuplicate: 'replace' } as const;
 const JOIN = { uniqueKey: 'k', onDuplicate: 'join', track: true } as const;
+
+async function damageKey({ connection }: FeatureFixture, key: string): Promise<void> {
+  const write = {
+    kind: connection.timers.kind,
+    name: `kinetis:key:default:${hashUniqueKey(key)}`,
+    ifVersion: null,
+  };
+  await connection.state('').store.write([{ ...write, put: { version: 'new', value: '{"v":9}' } }]);
+}
 
 function cases(openMigrated: () => Promise<MikroORM>): void {
   async function open() {
@@ -56,15 +66,25 @@ function cases(openMigrated: () => Promise<MikroORM>): void {
 
   it('rejects a push whose key has an unreadable record, which may hold a job', async () => {
     const { em, fixture, queue, push } = await open();
-    const name = `kinetis:key:default:${hashUniqueKey('k')}`;
-    const write = { kind: fixture.connection.timers.kind, name, ifVersion: null };
-    await fixture.connection.state('').store.write([{ ...write, put: { version: 'new', value: '{"v":9}' } }]);
+    await damageKey(fixture, 'k');
     await em.transactional((transaction) =>
       expect(push('a', { uniqueKey: 'k', transaction })).rejects.toMatchObject({
         code: 'QUEUE_SERVER_REFUSED',
       }),
     );
     expect(await queue.size()).toBe(0);
+  });
+
+  it('lets clear() cancel the waiting jobs of other keys, next to an unreadable record', async () => {
+    const { em, fixture, queue, push } = await open();
+    await damageKey(fixture, 'damaged');
+    const [, id] = await em.transactional(async (transaction) => [
+      await push('a', { ...REPLACE, uniqueKey: 'damaged', transaction }),
+      await push('b', { ...REPLACE, transaction }),
+    ]);
+    await new ClearableQueue(queue).clear('default');
+    await firedBy(fixture.connection);
+    expect([await queue.size(), (await queue.job(id).status())?.state]).toEqual([0, 'cancelled']);
   });
 
   it("joins the transaction's own job, and follows a cancelled one that still runs", async () => {
