@@ -103,9 +103,12 @@ export class Steps implements Feature, StepHooks {
     if (isFinished(status.state)) return false;
     const hash = key === undefined ? undefined : hashUniqueKey(key).slice(0, 20);
     const elsewhere = await this.#elsewhere(id, status);
+    // The record after the change cannot tell this, because the signal itself may have let the job end by then.
+    let hadEnded = false;
     const add = (seen: RunView): Run | undefined => {
       const { now } = seen;
       const run = runIn(seen, now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
+      hadEnded = stageOfRun(run) === 'ended';
       if (!acceptsSignal(run, hash)) return undefined;
       if (run.signals.length >= MAX_SIGNALS) {
         throw new InvalidQueueArgumentException(
@@ -123,7 +126,7 @@ export class Steps implements Feature, StepHooks {
     const added = await adding;
     // The signal is stored, and a record that stays behind expires.
     await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => undefined);
-    return stageOfRun(added.value) !== 'ended';
+    return !hadEnded;
   }
 
   /** A job that never parks leaves no record when it succeeds, so a signal at that moment creates one that nobody ends. */

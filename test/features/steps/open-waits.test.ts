@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { never } from '../../support/site.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
-import { DAY, shop, throwing } from './support.js';
+import { BROKER, DAY, manualSite, shop, throwing } from './support.js';
 
 const WAITS = Object.entries({
   signal: (steps) => steps.waitFor('wait'),
@@ -89,4 +89,16 @@ it('replays a job only once, however many workers stop', async () => {
   }
   await site.pass(DAY);
   expect(site.ran).toHaveLength(2);
+});
+
+it('signal() returns true if its signal lets the job succeed before the call has ended', async () => {
+  const site = await manualSite(undefined, BROKER);
+  const order = await site.begin((steps) => steps.waitFor('approval'));
+  const intercept = async (name, call) => {
+    const result = await call();
+    if (name === 'store') await site.work(site.name);
+    return result;
+  };
+  expect(await site.process({ intercept }).queue.job(order.id).signal('approval')).toBe(true);
+  expect((await order.status())?.state).toBe('succeeded');
 });
