@@ -51,8 +51,8 @@ export interface JoiningBackend extends QueueBackend {
   removeUncommitted?(transaction: unknown, job: NewJob): Promise<void>;
   /** Returns the lookups for one call that waits in a transaction. See `FindOptions`. */
   lookupsDuring?(transaction: unknown): JobLookups;
-  /** Starts the check of the database that the first push in a transaction would need a second connection for. */
-  prepareToJoin?(): void;
+  /** Makes the check of the database that the first push in a transaction would need a second connection for. It never rejects. */
+  prepareToJoin?(): Promise<void>;
 }
 
 export type JobLookups = Pick<BrowsingBackend, 'findJob'> & Pick<FailedJobsBackend, 'findFailed'>;

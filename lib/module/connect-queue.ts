@@ -87,7 +87,7 @@ export async function connectQueue(
     await runtime.closeConnections();
     throw error;
   }
-  runtime.prepareForTransactions();
+  await runtime.prepareForTransactions();
   runtime.workers.open();
   runtime.workers.start();
   const queue = new Queue(runtime.connections.get(DEFAULT_CONNECTION), runtime.connections);

@@ -115,13 +115,13 @@ export class QueueApplication
   }
 
   async onModuleInit(): Promise<void> {
-    this.prepareForTransactions();
     await checkNest(this.#modules, this.#moduleRef);
     this.jobs.scopes.plainProviders = await checkPlainProviders(this.#modules, this.#moduleRef, this.logger);
     for (const definition of this.jobs.registry.definitions()) this.assertStateStore(definition);
     this.#warnOfMisspelledLimits();
     for (const schedule of this.#schedules) await schedule.check(this.connections.get(schedule.connection));
     this.#logEnvironment();
+    await this.prepareForTransactions();
   }
 
   onApplicationBootstrap(): void {

@@ -10,6 +10,7 @@ import {
 } from '../contract/index.js';
 import { DemandMeter } from '../features/demand/index.js';
 import { StoredNames } from '../features/stored-names/index.js';
+import { endsWithin } from '../internal/deadline.js';
 import type { JobDefinition } from '../jobs/index.js';
 import {
   ConnectionDirectory,
@@ -26,6 +27,9 @@ import { createConnection, linkConnections } from './features.js';
 import type { HostDependencies, WorkerHost } from './worker/build-worker.js';
 import type { NestWorkerLogger } from './worker/default-logger.js';
 import { WorkerGroup } from './worker/worker-group.js';
+
+/** How long the boot waits for the check of a database. That is enough for a login and four statements. */
+const HEAD_START_MS = 250;
 
 export interface RuntimeSettings {
   readonly connections: readonly string[];
@@ -72,10 +76,16 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
     return this.connections;
   }
 
-  /** Call when the backends can connect. Behind a pooler, a transaction may later hold the connection that this needs. */
-  prepareForTransactions(): void {
+  /**
+   * Call when the backends can connect. Behind a pooler, the application's first transactions could hold the connection that
+   * this needs. So it gets a head start, and then continues in the background. It never rejects.
+   */
+  async prepareForTransactions(): Promise<void> {
     if (isIsolatedProcess()) return;
-    for (const { backend } of this.connections.all()) (backend as JoiningBackend).prepareToJoin?.();
+    const checks = this.connections
+      .all()
+      .flatMap(({ backend }) => (backend as JoiningBackend).prepareToJoin?.() ?? []);
+    if (checks.length > 0) await endsWithin(HEAD_START_MS, Promise.all(checks));
   }
 
   addConnection(connection: QueueConnection): void {

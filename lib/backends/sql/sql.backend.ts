@@ -385,8 +385,8 @@ export class SqlBackend
     return lookupsById(this.#client, this.#settings, transaction);
   }
 
-  prepareToJoin(): void {
-    if (this.#settings.source.kind !== 'file') void this.#client.openInBackground(findLocation);
+  async prepareToJoin(): Promise<void> {
+    if (this.#settings.source.kind !== 'file') await this.#client.openInBackground(findLocation);
   }
 
   removeUncommitted(transaction: unknown, job: NewJob): Promise<void> {

@@ -7,9 +7,11 @@ import { connectQueue, Job, KinetisQueueModule, Queue } from '../../../lib/index
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
+import { started } from '../../support/processes/private-server.js';
 import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { startPgbouncer } from '../../support/sql/private-pgbouncer.js';
+import { newPrivatePostgres } from '../../support/sql/private-postgres.js';
 import { administer, connectionTo, driverNamed, newDatabase, urlOf } from '../../support/sql/servers.js';
 
 const driver = driverNamed('postgresql');
@@ -256,8 +258,42 @@ describe.runIf(isTested('postgres'))('a transaction that cannot read the latest 
   });
 });
 
-describe.runIf(isTested('postgres'))('the check at boot', () => {
-  it('does not pass the failure of its login on to the first push', async () => {
+describe.runIf(isTested('postgres'))('the check of the database', () => {
+  it('does not hold up the boot if the server does not respond', async () => {
+    const shop = await newShop();
+    shop.proxy.stall();
+    // A login that the boot waited for would outlast the test.
+    const { queue } = await connect(shop.url, { acquireTimeoutMs: 600_000 });
+    shop.proxy.resume();
+    expect(await queue.size('default')).toBe(0);
+  });
+
+  it('does not fail a push after a restart of the server, if it gets no connection', async () => {
+    const server = await started(await newPrivatePostgres());
+    onTestFinished(() => server.remove());
+    const address = { host: '127.0.0.1', port: server.port, database: 'postgres', user: 'postgres' };
+    await migrateSqlQueue({ driver: 'postgresql', ...address });
+    const proxy = await TcpProxy.open(address);
+    onTestFinished(() => proxy.close());
+    const { queue } = await connect(`postgres://postgres@127.0.0.1:${proxy.port}/postgres`);
+    async function push(uniqueKey: string) {
+      const client = new Client(address);
+      await client.connect();
+      const pushing = inTransaction(client, (transaction) =>
+        queue.push(new Invoice(1), { uniqueKey, transaction }),
+      );
+      return pushing.finally(() => client.end());
+    }
+    await push('before');
+    await server.kill();
+    await server.start();
+    proxy.stall();
+    expect(await push('after')).toEqual(expect.any(String));
+    proxy.resume();
+    expect(await queue.size('default')).toBe(2);
+  });
+
+  it('does not pass the failure of its login at boot on to the first push', async () => {
     const shop = await newShop();
     shop.proxy.stall();
     const { queue } = await connect(shop.url, {});

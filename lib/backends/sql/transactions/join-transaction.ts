@@ -5,6 +5,7 @@ import {
   type StoreOutcome,
   UnserializableJobException,
 } from '../../../contract/index.js';
+import { endsWithin } from '../../../internal/deadline.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { AcquireFailed, type SqlSession, type Statements } from '../executor/sql-executor.js';
 import { readyQueuesOf } from '../job-row.js';
@@ -18,7 +19,7 @@ import { checkMysql, hasRolledBack, MYSQL_FACTS } from './mysql-session.js';
 import { adaptTransaction } from './orm-adapters.js';
 import { isOwnTransaction } from './own-transaction.js';
 import { type CheckedSession, otherDatabase, portableStatements } from './portable-session.js';
-import { checkPostgresql, hasAborted, POSTGRESQL_FACTS } from './postgresql-session.js';
+import { checkPostgresql, hasAborted, hasSameDatabaseName, POSTGRESQL_FACTS } from './postgresql-session.js';
 import { checkSqlite, SQLITE_FACTS } from './sqlite-session.js';
 
 /** How long the work waits for one of the queue's own connections. It can do without one. */
@@ -51,6 +52,9 @@ interface Location {
 type JoinedWork<T> = (session: SqlSession, dialect: SqlDialect, caller?: CallersTransaction) => Promise<T>;
 
 const locations = new WeakMap<SqlDialect, Location>();
+
+/** The databases on which a transaction of the application has passed the check. */
+const hasJoined = new WeakSet<SqlDialect>();
 
 /** The last work that was started on each connection of the application. */
 const lastWork = new WeakMap<object, Promise<unknown>>();
@@ -150,6 +154,7 @@ async function runJoined<T>(
     const checked = await check(transaction, dialect);
     if (!isOwnOrm) await checked.assertOpen?.();
     const location = isOwnOrm ? locations.get(dialect) : await locate(client, dialect, checked.id);
+    hasJoined.add(dialect);
     const qualified = qualifierOf(tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
     const result = await work(sessionOf(checked.statements, qualified), dialect, {
       id: transaction.id ?? {},
@@ -176,11 +181,13 @@ export async function onSecondConnection<T>(read: Promise<T>): Promise<T> {
   try {
     return await read;
   } catch (error) {
-    if (!failedAs(error, 'unknown')) throw error;
+    const isPoolFull = error instanceof AcquireFailed && error.reason === 'timeout';
+    if (!isPoolFull && !failedAs(error, 'unknown')) throw error;
     throw new AcquireFailed(
       'lost',
       'the database did not respond on a second connection, which this call needs next to that of your transaction. Behind ' +
-        'a pooler, open transactions may hold all server connections (docs/backends/sql-connections.md).',
+        'a pooler, open transactions may hold all server connections (docs/backends/sql-connections.md). Otherwise raise ' +
+        '`poolSize` if this continues.',
       { cause: error.cause },
     );
   }
@@ -220,7 +227,19 @@ async function locate(client: SqlClient, dialect: SqlDialect, id: unknown): Prom
   const known = locations.get(dialect);
   if (known !== undefined && known.id === id && id !== '') return known;
   // A mismatch is checked again, because a restart or a failover changes the identity.
-  const own = await onSecondConnection(client.session(findLocation));
+  const finding = onSecondConnection(client.session(findLocation));
+  // The transactions that waited out a restart can fill a pooler, and would all wait for this check until they time out. An
+  // application whose transactions have passed it before is trusted meanwhile.
+  const mayHaveRestarted =
+    known !== undefined &&
+    hasJoined.has(dialect) &&
+    dialect.name === 'postgresql' &&
+    hasSameDatabaseName(known.id, id);
+  if (mayHaveRestarted && !(await endsWithin(LONGEST_ACQUIRE_MS, finding))) {
+    locations.set(dialect, { ...known, id });
+    return known;
+  }
+  const own = await finding;
   // An in-memory SQLite database has no file name, and is private to its connection.
   if (own.id !== id || id === '') throw otherDatabase();
   return own;

@@ -16,6 +16,11 @@ export const POSTGRESQL_FACTS = `select 1 as one,
   case when to_regproc('plpgsql_call_handler') is not null then has_language_privilege('plpgsql', 'usage')::text end
     as plpgsql`;
 
+/** Compares two ids from `POSTGRESQL_FACTS`. */
+export function hasSameDatabaseName(one: unknown, other: unknown): boolean {
+  return String(one).split(' ')[0] === String(other).split(' ')[0];
+}
+
 /** Returns a row if the role may read a table. Row-level security would hide rows without an error. */
 const SEES_ALL_ROWS = `select 1 as one from to_regclass($1::text) as found
   where has_table_privilege(found, 'select') and not row_security_active(found)`;
