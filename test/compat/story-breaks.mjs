@@ -71,7 +71,7 @@ export const STORY_BREAKS = [
   storedBy030('lost BullMQ logs', relabelled('notes'), 'bullStartedJobs', VIEWS),
   storedBy030('misread BullMQ data', renamed('isText'), 'bullWaitingJobs', VIEWS),
   storedBy030('lost BullMQ deduplications', relabelled('original'), 'bullDeduplications', VIEWS),
-  storedBy030('lost BullMQ schedulers', [/`bullmq\//g, '`schedulers/'], 'bullSchedulers', VIEWS),
+  storedBy030('lost BullMQ schedulers', [/"bullmq\/"/g, '"schedulers/"'], 'bullSchedulers', VIEWS),
   storedBy030('lost BullMQ rates', relabelled('window'), 'bullLimits', 'the rest of the window'),
   storedBy050('lost workers', [/`monitoring:/g, '`watching:'], 'workersAcrossVersions', 'the workers'),
   storedBy050(
