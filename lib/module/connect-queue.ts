@@ -63,8 +63,8 @@ const OPTIONS = strictOptions({
 } satisfies EntriesOf<ConnectQueueOptions>);
 
 /**
- * Opens a backend in a process without a Nest application. It connects on first use. Pass several by name if the default
- * one has its state store or outbox on another.
+ * Opens a backend in a process without a Nest application. It needs no running server, and keeps no socket open before its
+ * first use. Pass several by name if the default one has its state store or outbox on another.
  *
  * @example const client = await connectQueue(redis({ url }));
  * @publicApi
