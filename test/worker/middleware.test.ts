@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest';
-import { DeferJobException, JobMiddlewareException, JobTimeoutException } from '../../lib/contract/index.js';
+import {
+  DeferJobException,
+  JobMiddlewareException,
+  JobTimeoutException,
+  LeaseLostException,
+} from '../../lib/contract/index.js';
 import { JobDeferred, JobFailedPermanently, JobStarted, JobSucceeded } from '../../lib/events/index.js';
 import { Job, jobDefinition, type JobMiddleware, type ProviderRef } from '../../lib/jobs/index.js';
 import { QueueWorker } from '../../lib/worker/index.js';
@@ -182,4 +187,18 @@ test('the timeout covers a middleware that hangs, and the job does not begin aft
   await processed;
   expect(fixture.eventNames).toEqual(['JobFailedPermanently']);
   expect(fixture.begun).toEqual([]);
+});
+
+test('a job does not begin if it has lost its lease while a middleware waited', async () => {
+  let reason;
+  const { fixture, process } = fixtureWith(async (delivery, next) => {
+    fixture.backend.nextSettlements.push('stale');
+    await delivery.extend({ seconds: 60 }).catch(() => undefined);
+    ({ reason } = delivery.signal);
+    return next();
+  });
+  await process();
+  expect(reason).toBeInstanceOf(LeaseLostException);
+  expect(fixture.begun).toEqual([]);
+  expect(fixture.eventNames).not.toContain('JobFailedPermanently');
 });

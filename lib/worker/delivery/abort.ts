@@ -50,11 +50,17 @@ export class AbortState {
     return this.#reason;
   }
 
+  /** The reason, if the delivery has lost its lease. */
+  get loss(): Error | null {
+    const { reason } = this;
+    return reason instanceof LeaseLostException ? reason : null;
+  }
+
   /** Why the worker asked the handler to end, if that is not the job's fault. */
   get interruption(): 'forced-stop' | 'lease-lost' | null {
-    this.#noteLoss();
-    if (this.stopReason !== null) return 'forced-stop';
-    return this.#reason instanceof LeaseLostException ? 'lease-lost' : null;
+    const { loss, stopReason } = this;
+    if (stopReason !== null) return 'forced-stop';
+    return loss === null ? null : 'lease-lost';
   }
 
   /** Only the first reason counts. */

@@ -228,9 +228,9 @@ export class Delivery implements HeldDelivery {
     return this.isolated.handle(this.#context.telemetry.carrierOfJob(this.#span, this.job));
   }
 
-  /** Middleware and listeners may continue after a timeout or a forced stop. The job may run elsewhere by then. */
+  /** Middleware and listeners may continue after a timeout, a lost lease or a forced stop. The job may run elsewhere by then. */
   #assertMayStart(): void {
-    const reason = this.timeout ?? (this.#state === 'running' ? null : this.#abort.stopReason);
+    const reason = this.timeout ?? (this.#state === 'running' ? this.#abort.loss : this.#abort.stopReason);
     if (reason !== null) throw reason;
   }
 
