@@ -258,6 +258,13 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
     each.parent?.ancestry.includes(job) &&
     (each.tags.has('undo-failed') || (each.tags.has('has-undo') && ledger.isDisturbed(each)));
   if (error === 'Error' && cause === 'fatal' && job.failedAt < at && ledger.jobs.some(owes)) return true;
+  if (error === 'Error' && cause === 'fatal') {
+    // Nor does a child that its parent's retry resumes, if its own undo fails again.
+    const failedUndos = runs.filter(({ type, outcome }) => type === 'undo' && outcome === 'throw');
+    if (failedUndos.length > 1 && job.parent && mayBeRetried(ledger, job.parent, 0, at)) return true;
+    // A member that an operator has retried returns to the failed jobs if its batch is cancelled.
+    if (job.failedAt < at && ledger.had(job, /cancel-batch/, 0, at)) return true;
+  }
   if (cause === 'crash-limit') {
     const progress = [...ledger.charges.values()].findLast(
       ({ run, finishedAt }) => run.job === job && finishedAt < Math.min(run.endedAt + 1_000, at),
