@@ -103,6 +103,9 @@ export const NOT_RUN: Record<string, string[]> = {
     'lua/nextStarts',
   ],
   'It runs only for an idle QueueEvents, and reads one index entry of each group.': ['lua/state/hasAny'],
+  'On PostgreSQL it runs only under repeatable read or serializable, and finds each record by its key.': [
+    'state/findNames',
+  ],
   'It runs only for unreadable timers, and finds each by its key.': ['state/postpone', 'lua/state/postpone'],
   'It keeps the limits of a broker in one record.': ['lua/state/acquire'],
 };
