@@ -33,6 +33,9 @@ export function wrap<T extends object>(target: T, members: object, intercept?: I
       // These methods are synchronous, and contact no server.
       if (intercept === undefined || name === 'checkJobs' || name === 'limitControls')
         return value.bind(target);
+      // It is synchronous too, but the lookups that it returns contact the server.
+      if (name === 'lookupsDuring')
+        return (transaction: unknown) => wrap(value.call(target, transaction), {}, intercept, prefix);
       return (...args: unknown[]) => intercept(prefix + String(name), () => value.apply(target, args), args);
     },
   });
