@@ -110,10 +110,13 @@ export const jobScenarios: Record<string, Scenario> = {
   },
   async 'waitUntilFinished() ignores the failure before a retry'(p) {
     const [events, job] = [await p.events(), await p.queue.add('a', {})];
+    const heard = new Promise((resolve) => events.once('failed', resolve));
     await ended(
       p.worker(({ attemptsMade }) => (attemptsMade ? sleep(300) : fail()), {}, ''),
       1,
     );
+    // BullMQ ignores that failure only if its event has arrived already.
+    if (p.isBullMq) await heard;
     await job.retry();
     p.see(await job.waitUntilFinished(events));
   },
