@@ -158,12 +158,11 @@ export const limitControlCases = [
       await pushGrouped(s, 'a0');
       await s.take();
       await pushGrouped(s, '-1');
-      const texts = Array.from({ length: 250 }, (_, index) => String(index));
       for (const group of ['ab', 'a', 'A']) {
         await s.push(group, { group, uniqueKey: group });
-        await s.pushAll(texts, { group, delaySeconds: s.delaySeconds });
+        await s.fill(250, { group, delaySeconds: s.delaySeconds });
       }
-      await s.pushAll(texts, { group: 'a' });
+      await s.fill(250, { group: 'a' });
       expectSame(await controls.clearGroup(s.queue, 'a'), 501, 'the number of cleared jobs');
       for (const [group, waiting, running] of [
         ['a', 0, 1],
