@@ -1,6 +1,7 @@
 import { onTestFinished, vi } from 'vitest';
 import { Queue } from '../../../lib/bullmq.js';
 import { environmentFactories } from '../../../lib/module/environment-connections.js';
+import { waitFor } from '../../support/eventually.js';
 import { closing, importFixture } from '../import/fixture.js';
 import { commandLine, type CommandLineOptions } from '../support/command-line.js';
 
@@ -20,6 +21,13 @@ export async function exportFixture(given?: Parameters<typeof importFixture>[0])
     ourOptions,
     ours: closing(new Queue(old.name, ourOptions)),
     runImport: fixture.run,
+    async snapshot() {
+      // `ours` records its stored name in the background, which could happen between two snapshots.
+      await waitFor('the stored name', async () =>
+        JSON.stringify(await fixture.snapshot()).includes('stored-name'),
+      );
+      return fixture.snapshot();
+    },
     async run(flags: string[] = [], more: CommandLineOptions = {}) {
       const result = await commandLine([...argv, '--json', ...flags], { env, ...more });
       return { ...result, tally: result.out && JSON.parse(result.out).queues[0] };
