@@ -14,9 +14,7 @@ describeOnEachServer('add() in a transaction', (driver) => {
     let second;
     await orm.em.fork().transactional(async (transaction) => {
       await queue.add('a', 1, { jobId: 'x', transaction });
-      second = orm.em
-        .fork()
-        .transactional((rival) => queue.add('a', 2, { jobId: 'x', transaction: rival }));
+      second = orm.em.fork().transactional((rival) => queue.add('a', 2, { jobId: 'x', transaction: rival }));
       await expect.poll(() => isLockAwaited(orm, driver), { timeout: 30_000 }).toBe(true);
       // A new job could go into the gap of the index that the rival waits for, which InnoDB ends as a deadlock.
       await queue.add('a', 3, { jobId: 'x', transaction });

@@ -178,7 +178,9 @@ describeOnEachServer('a push that loses a deadlock', (driver) => {
   it('stores each job once when it is repeated after the holder of its key has pushed again', async () => {
     const { backend, begin, orm } = await open(driver);
     const [holder, rival] = [await begin(), await begin()];
-    await backend.store([keyed(1), ...Array.from({ length: 50 }, () => newJob())], { transaction: holder.em });
+    await backend.store([keyed(1), ...Array.from({ length: 50 }, () => newJob())], {
+      transaction: holder.em,
+    });
     const waiting = backend.store([keyed(1)], { transaction: rival.em });
     await expect.poll(() => isLockAwaited(orm, driver), { timeout: 30_000 }).toBe(true);
     expect(await backend.store([newJob()], { transaction: holder.em })).toEqual([applied]);
