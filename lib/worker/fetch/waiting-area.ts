@@ -263,9 +263,9 @@ export class WaitingArea {
     this.#expiry = setTimeout(fire, Math.max(Math.ceil(time - performance.now()), 0)).unref();
   }
 
-  requeue(reason: string, matches: (delivery: Delivery) => boolean, delaySeconds = 0): Promise<unknown> {
+  requeue(reason: string, matches: (delivery: Delivery) => boolean): Promise<unknown> {
     return Promise.all(
-      this.#remove(matches).map((each) => this.#requeue(each, reason, { delaySeconds }, 'release')),
+      this.#remove(matches).map((each) => this.#requeue(each, reason, { delaySeconds: 0 }, 'release')),
     );
   }
 
