@@ -1,5 +1,11 @@
 import { inspect, types } from 'node:util';
-import { type Failure, type FailureCause, QueueServerException, ServerRefused } from '../contract/index.js';
+import {
+  type Failure,
+  type FailureCause,
+  isNotSetUp,
+  QueueServerException,
+  ServerRefused,
+} from '../contract/index.js';
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { CAUSE } from '../internal/format.js';
 import { REDACTED } from '../jobs/index.js';
@@ -53,6 +59,12 @@ export function summaryOf(thrown: unknown, secrets?: readonly string[]): { name:
 /** For `catch()`. It swallows the error of a server, and throws any other. */
 export function ignoreOutage(error: unknown): void {
   if (!(error instanceof QueueServerException)) throw error;
+}
+
+/** For `catch()`. It returns null if a table or a permission is missing, and throws any other error. */
+export function ignoreNotSetUp(error: unknown): null {
+  if (isNotSetUp(error)) return null;
+  throw error;
 }
 
 /** Returns an error as it is, and wraps any other thrown value in one. */

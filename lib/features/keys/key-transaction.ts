@@ -9,7 +9,7 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { Batcher, Batchers } from '../../internal/batcher.js';
-import { ignoreOutage } from '../../queue/index.js';
+import { ignoreNotSetUp, ignoreOutage } from '../../queue/index.js';
 import { assertWritten, type RecordView, type StateView } from '../../state/index.js';
 import { holderOf } from './holders.js';
 import { type Intent, intentNameOf, newIntent, type PendingPush, pendingPushesOf } from './intent-record.js';
@@ -168,9 +168,7 @@ export class KeyTransaction implements Reader {
 
   /** A pusher may lack the permission to read jobs. */
   #inBackend(key: string): Promise<Holder | null> {
-    return this.#parts.holders
-      .inBackend(key, this.read, this.#during)
-      .catch((error: unknown) => (isNotSetUp(error) ? null : Promise.reject(error)));
+    return this.#parts.holders.inBackend(key, this.read, this.#during).catch(ignoreNotSetUp);
   }
 
   async #ownIntentOf(key: string): Promise<Holder | null> {

@@ -1,5 +1,6 @@
 // Places a push with `drop` or `join` behind the jobs of its key that are cancelled or ending. See placing.ts.
-import { isNotSetUp, type JobBody, type StateWrite } from '../../contract/index.js';
+import type { JobBody, StateWrite } from '../../contract/index.js';
+import { ignoreNotSetUp } from '../../queue/index.js';
 import type { Holders } from './holders.js';
 import { type KeyedEntry, type KeyParts, offerOf } from './key-entries.js';
 import {
@@ -28,9 +29,7 @@ export async function noteHolder({ holders }: KeyParts, entry: KeyedEntry): Prom
 
 /** A pusher may lack the permission to read jobs. */
 function queuedHolderOf(holders: Holders, key: string | null): Promise<Holder | null> {
-  return holders
-    .inBackend(key as string)
-    .catch((error: unknown) => (isNotSetUp(error) ? null : Promise.reject(error)));
+  return holders.inBackend(key as string).catch(ignoreNotSetUp);
 }
 
 /**
