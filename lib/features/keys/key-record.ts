@@ -483,7 +483,7 @@ export function arrived(
   const noted = !isSuperseded && arrivesAsLast(state, body) ? withLast(state, body) : state;
   if (body.key === undefined) return noted === before ? undefined : noted;
   const stepsSeconds = body.steps?.deadlineSeconds;
-  const own = state.sent.find((each) => each.id === id);
+  const own = sentJobOf(state, id);
   if (own === undefined) return { ...noted, sent: [{ id, dueAt: now, stepsSeconds }, ...state.sent] };
   // The write for a retried job defeats that of a push which has seen the job as failed.
   if (state === before && own.stepsSeconds === stepsSeconds && !hasMovedBefore(header)) return undefined;
@@ -517,7 +517,7 @@ export function retryWithdrawn(
   return { ...state, last, sent };
 }
 
-function sentJobOf(state: KeyRecord | null, id: string): SentJob | undefined {
+export function sentJobOf(state: KeyRecord | null, id: string): SentJob | undefined {
   return state?.sent.find((job) => job.id === id);
 }
 

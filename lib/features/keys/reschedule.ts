@@ -10,6 +10,7 @@ import {
   nextRescheduled,
   postponed,
   type SentJob,
+  sentJobOf,
   withSentAs,
 } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
@@ -38,7 +39,7 @@ export async function rescheduleInRecord(
       await nextJobs.advance(key, view);
       return true;
     }
-    const sent = view.value?.sent.find((each) => each.id === id);
+    const sent = sentJobOf(view.value, id);
     if (sent !== undefined && parts.holders.wasPlaced(record)) {
       const dueAt = view.now + Math.ceil(delaySeconds * 1_000);
       if (record.state === 'waiting')
