@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 import { toJavaScript } from '../../support/to-javascript.mjs';
 import { patched, type SourcePatch } from './mutant.js';
 
-/** The folders in every copy. The tests of other features use the fixture of the outbox. */
+/** The folders in every copy. The tests of other features use the fixtures of the outbox and of steps. */
 const FOLDERS = [
   'lib',
   'migrations',
@@ -13,6 +13,7 @@ const FOLDERS = [
   'test/faults',
   'test/simulation',
   'test/features/outbox',
+  'test/features/steps',
 ];
 const EMBED = 'scripts/embed-sources.mjs';
 const GENERATED = /\.generated\.ts$/;
