@@ -233,6 +233,7 @@ export type {
   Failure,
   FailureCause,
   FailSettlement,
+  EncryptionOptions,
   FeatureOptions,
   Finding,
   FindingLevel,

@@ -7,7 +7,7 @@ import { root } from './run.mjs';
 
 const NEST = ['@nestjs/common', '@nestjs/core', 'reflect-metadata'];
 const DRIVERS = 'backends/import-driver.ts';
-const FEATURE = ['contract', 'jobs', 'state', 'queue', 'worker'];
+const FEATURE = ['contract', 'jobs', 'encryption', 'state', 'queue', 'worker'];
 const CORE = [...FEATURE, 'features', 'api', 'events', ...NEST];
 
 /**
@@ -16,12 +16,13 @@ const CORE = [...FEATURE, 'features', 'api', 'events', ...NEST];
  */
 const LAYERS = {
   internal: [],
-  contract: [],
+  contract: ['encryption/option.ts'],
   jobs: ['contract', 'acorn', ...NEST],
   events: ['contract', ...NEST],
+  encryption: ['contract', 'jobs'],
   state: ['contract'],
-  queue: ['contract', 'jobs', 'state'],
-  worker: ['contract', 'jobs', 'state', 'queue', 'events', ...NEST],
+  queue: ['contract', 'jobs', 'encryption', 'state'],
+  worker: ['contract', 'jobs', 'encryption', 'state', 'queue', 'events', ...NEST],
   'features/limits': FEATURE,
   'features/monitoring': FEATURE,
   'features/outbox': FEATURE,
@@ -34,7 +35,7 @@ const LAYERS = {
   'features/schedules': [...FEATURE, 'features/tracking', 'features/keys', 'features/steps', 'cron-parser'],
   'features/steps': [...FEATURE, 'features/tracking', 'features/batches'],
   'features/stored-names': [...FEATURE, 'features/outbox'],
-  api: ['contract', 'jobs', 'state', 'queue', 'features'],
+  api: ['contract', 'jobs', 'encryption', 'state', 'queue', 'features'],
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],
   [DRIVERS]: ['ioredis', 'amqplib', '@aws-sdk', 'pg', 'mysql2', 'better-sqlite3'],

@@ -164,10 +164,10 @@ export class QueueAdmin {
 
   /** The jobs that failed permanently. */
   get failed(): FailedJobs {
-    const { backend, hasStateStore } = this.#connection;
+    const { backend, hasStateStore, registry, keyring } = this.#connection;
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    if (!hasStateStore) return new FailedJobs(backend, backend, this.#connection.registry);
+    if (!hasStateStore) return new FailedJobs(backend, backend, registry, keyring);
     const changes = trackingFailedJobs(backend, this.#tracker);
     return new FailedJobs(
       backend,
@@ -175,15 +175,20 @@ export class QueueAdmin {
         this.#connection.feature(Steps),
         this.#connection.feature(Keys).withKeys(backend, changes),
       ),
-      this.#connection.registry,
+      registry,
+      keyring,
     );
   }
 
   /** The jobs that are ready, delayed or reserved. */
   get browse(): JobBrowser {
-    const { backend, hasStateStore } = this.#connection;
+    const { backend, hasStateStore, keyring } = this.#connection;
     if (!canBrowse(backend)) throw this.#unsupported('browse', 'browse jobs');
-    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, this.#tracker) : backend);
+    return new JobBrowser(
+      backend,
+      hasStateStore ? trackingRemovals(backend, this.#tracker) : backend,
+      keyring,
+    );
   }
 
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */

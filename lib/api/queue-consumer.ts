@@ -1,4 +1,5 @@
-import { QueuedJob } from '../contract/index.js';
+import { MissingEncryptionKeyException, QueuedJob } from '../contract/index.js';
+import { isLocked, MISSING_KEY_DELAY_SECONDS, whyLocked } from '../encryption/index.js';
 import type { DelayOption, QueueConnection, ReserveResult } from '../queue/index.js';
 import type { Queue } from './queue.js';
 
@@ -31,8 +32,8 @@ export class QueueConsumer {
     const start = performance.now();
     for (let seconds = timeoutSeconds; ;) {
       const job = await this.#connection.pop(seconds, queues, signal);
-      if (!isCompletedJob(job)) return job;
-      await this.ack(job);
+      if (!isWithheld(job)) return job;
+      await this.#withhold(job);
       if (timeoutSeconds > 0) seconds = Math.max(timeoutSeconds - (performance.now() - start) / 1_000, 0.001);
     }
   }
@@ -41,9 +42,9 @@ export class QueueConsumer {
   async reserve(queues: readonly string[], limit: number): Promise<ReserveResult[]> {
     for (;;) {
       const items = await this.#connection.reserve(queues, limit);
-      const others = items.filter((item) => !isCompletedJob(item));
-      // A job whose ack fails returns after its lease. The caller must still get the others.
-      await Promise.allSettled(items.map(async (item) => isCompletedJob(item) && this.ack(item)));
+      const others = items.filter((item) => !isWithheld(item));
+      // A job whose settlement fails returns after its lease. The caller must still get the others.
+      await Promise.allSettled(items.map(async (item) => isWithheld(item) && this.#withhold(item)));
       if (others.length > 0 || items.length === 0) return others;
     }
   }
@@ -74,8 +75,19 @@ export class QueueConsumer {
   extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
     return this.#connection.settler.extend(job, options);
   }
+
+  async #withhold(job: QueuedJob): Promise<void> {
+    const { keyring, settler, backend } = this.#connection;
+    const error = whyLocked(keyring, job.args);
+    if (error === null) return this.ack(job);
+    if (!(error instanceof MissingEncryptionKeyException)) return this.fail(job, error);
+    this.#connection.warnOnce(`A job on queue "${job.queue}" was requeued. ${error.message}`);
+    const delaySeconds = Math.min(MISSING_KEY_DELAY_SECONDS, backend.capabilities.maxReleaseDelaySeconds);
+    return settler.requeue(job, { delaySeconds });
+  }
 }
 
-function isCompletedJob(item: ReserveResult | null): item is QueuedJob & { body: { completed: object } } {
-  return item instanceof QueuedJob && item.body.completed !== undefined;
+/** The caller gets no job that has already committed `complete()`, and none whose arguments cannot be decrypted. */
+function isWithheld(item: ReserveResult | null): item is QueuedJob & { readonly isWithheld: true } {
+  return item instanceof QueuedJob && (item.body.completed !== undefined || isLocked(item.args));
 }

@@ -19,6 +19,7 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../contract/index.js';
+import { type Keyring, NO_KEYS, withOpenedArguments } from '../encryption/index.js';
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
 import { nearMiss } from '../internal/near-miss.js';
@@ -39,6 +40,7 @@ import {
   scan,
   SELECTION,
   Summarizer,
+  type Viewer,
 } from './inspect/index.js';
 
 const VIEW_FIELDS = [
@@ -54,7 +56,7 @@ const VIEW_FIELDS = [
   'metadata',
 ] as const;
 
-/** The fields of a stored job. Arguments are not redacted. */
+/** The fields of a stored job. Arguments are not redacted. Without their key, encrypted ones are `[encrypted]`. */
 export type JobView = Pick<QueuedJob, (typeof VIEW_FIELDS)[number]> & {
   /** It is undefined if the job has no group. */
   readonly group?: string | undefined;
@@ -137,14 +139,15 @@ const BROWSE_QUERY = v.object({
 export class FailedJobs {
   readonly #backend: FailedJobsBackend;
   readonly #changes: FailedJobChanges;
-  readonly #registry: QueueConnection['registry'];
+  readonly #viewer: Viewer;
 
   constructor(
     backend: FailedJobsBackend,
     changes: FailedJobChanges = backend,
     registry?: QueueConnection['registry'],
+    keyring = NO_KEYS,
   ) {
-    this.#registry = registry;
+    this.#viewer = { registry, keyring };
     this.#changes = changes;
     this.#backend = backend;
   }
@@ -156,13 +159,16 @@ export class FailedJobs {
     this.#checkQueue('failed.list()', queue);
     const filter = parseArgument('failed.list(): filter', FILTER, options.filter);
     if (hasTerms(filter)) {
-      const summarizer = new Summarizer(this.#registry, filter.showArgs);
+      const summarizer = new Summarizer(this.#viewer, filter.showArgs);
       const sources = new Map([['failed', failedSource(this.#backend, queue)]]);
       const result = await scan(sources, (job) => matches(summarizer.ofStored(job), filter), {
         limit,
         cursor,
       });
-      return { jobs: result.found.map(failedJobOf), cursor: result.cursor };
+      return {
+        jobs: result.found.map((job) => failedJobOf(job, this.#viewer.keyring)),
+        cursor: result.cursor,
+      };
     }
     if (this.#scans && (limit > MAX_FAILED_SCAN || cursor !== undefined)) {
       const problem = cursor === undefined ? `limit must be at most ${MAX_FAILED_SCAN}` : 'omit cursor';
@@ -176,14 +182,14 @@ export class FailedJobs {
       ...(queue === undefined ? {} : { queue }),
       ...(cursor === undefined ? {} : { cursor }),
     });
-    return { jobs: page.jobs.map(failedJobOf), cursor: page.cursor };
+    return { jobs: page.jobs.map((job) => failedJobOf(job, this.#viewer.keyring)), cursor: page.cursor };
   }
 
   /** Returns a failed job, or null if there is none with this id. */
   async find(id: string, { queue }: FailedJobsFilter = {}): Promise<FailedJob | null> {
     this.#checkJob('failed.find()', id, queue);
     const stored = await this.#backend.findFailed(id, queue);
-    return stored === null ? null : failedJobOf(stored);
+    return stored === null ? null : failedJobOf(stored, this.#viewer.keyring);
   }
 
   /**
@@ -255,7 +261,7 @@ export class FailedJobs {
     const filter = parseArgument(call, SELECTION, given);
     parseArgument(call, BULK_OPTIONS, options);
     this.#checkQueue(call, filter.queue);
-    return new FailedSelection(this.#backend, this.#registry, filter);
+    return new FailedSelection(this.#backend, this.#viewer, filter);
   }
 
   get #scans(): boolean {
@@ -285,8 +291,10 @@ export class FailedJobs {
 export class JobBrowser {
   readonly #backend: BrowsingBackend;
   readonly #removal: Removal;
+  readonly #keyring: Keyring;
 
-  constructor(backend: BrowsingBackend, removal: Removal = backend) {
+  constructor(backend: BrowsingBackend, removal: Removal = backend, keyring = NO_KEYS) {
+    this.#keyring = keyring;
     this.#removal = removal;
     this.#backend = backend;
   }
@@ -296,14 +304,14 @@ export class JobBrowser {
     const { queue, state, limit, cursor } = options;
     const query = parseArgument('browse.list()', BROWSE_QUERY, { queue, state, limit });
     const page = await this.#backend.listJobs(cursor === undefined ? query : { ...query, cursor });
-    return { jobs: page.jobs.map(browsedJobOf), cursor: page.cursor };
+    return { jobs: page.jobs.map((job) => browsedJobOf(job, this.#keyring)), cursor: page.cursor };
   }
 
   /** Returns a job, or null if the queue has none with this id. */
   async find(queue: string, id: string): Promise<BrowsedJob | null> {
     parseArgument('browse.find()', ONE_JOB, { queue, id });
     const stored = await this.#backend.findJob(queue, id);
-    return stored === null ? null : browsedJobOf(stored);
+    return stored === null ? null : browsedJobOf(stored, this.#keyring);
   }
 
   /**
@@ -322,20 +330,21 @@ export class JobBrowser {
   }
 }
 
-function failedJobOf(stored: StoredFailedJob): FailedJob {
+function failedJobOf(stored: StoredFailedJob, keyring: Keyring): FailedJob {
   const { id, queue, body, failure, failedAt } = stored;
-  return { id, queue, job: viewOf(stored), body, failure, failedAt };
+  return { id, queue, job: viewOf(stored, keyring), body, failure, failedAt };
 }
 
-function browsedJobOf(stored: StoredJob): BrowsedJob {
+function browsedJobOf(stored: StoredJob, keyring: Keyring): BrowsedJob {
   const { id, queue, state, body, dueAt } = stored;
-  return { id, queue, state, job: viewOf(stored), body, dueAt };
+  return { id, queue, state, job: viewOf(stored, keyring), body, dueAt };
 }
 
 /** Spreading and JSON get exactly the fields of `JobView`. Those of `QueuedJob` stay readable, but are not enumerable. */
-function viewOf(stored: StoredJob | StoredFailedJob): JobView | null {
+function viewOf(stored: StoredJob | StoredFailedJob, keyring: Keyring): JobView | null {
   const job = jobIn(unwrapped(stored));
   if (job === null) return null;
+  withOpenedArguments(keyring, job);
   for (const name of Object.keys(job)) Object.defineProperty(job, name, { enumerable: false });
   for (const name of VIEW_FIELDS)
     Object.defineProperty(job, name, {

@@ -1,6 +1,7 @@
 import type { AppJobScheduler, QueueJobJson } from '@bull-board/api/dist/types.js';
 import type { FailedJob, Schedule } from '../api/index.js';
-import { type Failure, QueuedJob } from '../contract/index.js';
+import { ENCRYPTED, type Failure, QueuedJob } from '../contract/index.js';
+import { isLocked } from '../encryption/index.js';
 import type { JobStatus } from '../features/tracking/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
 import { failureOf } from '../queue/index.js';
@@ -116,7 +117,7 @@ export class JobPresenter {
       priority: job.priority,
       deferrals: job.deferrals,
       ...(job instanceof QueuedJob && this.#batchOptions(job)),
-      ...(job.group === undefined ? {} : { group: { id: job.group } }),
+      ...(job.group === undefined ? {} : { group: { id: isLocked(job.args) ? ENCRYPTED : job.group } }),
       ...stateDetails,
       ...(definition === null
         ? {

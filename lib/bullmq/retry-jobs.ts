@@ -1,6 +1,7 @@
 // A retry applies only to the end of a job that its caller has seen. So of any concurrent or repeated retries, one has an effect.
 import {
   type FailedJobsBackend,
+  hasEncryptedArguments,
   inKnownQueue,
   InvalidQueueArgumentException,
   keepsFailedJobs,
@@ -119,7 +120,10 @@ async function requeue(binding: QueueBinding, backend: FailedJobsBackend, entry:
 /** Only its status is left of the job, so a new job takes over its id. The commit of that job deletes the status. */
 async function replace(binding: QueueBinding, entry: JobEntry, source: SourceJob): Promise<boolean> {
   const { statuses, connection } = binding;
-  const { nativeId } = entry;
+  const { nativeId, args } = entry;
+  // The copy would have `[encrypted]` in place of its data.
+  if (args !== undefined && hasEncryptedArguments({ args }))
+    throw unsupported('Retrying a job with encrypted arguments', 'Push the native job again.');
   const rule: KeyRule = {
     isKept: async (id) => id !== nativeId && (await findNative(binding, id)) !== null,
     holds: [],

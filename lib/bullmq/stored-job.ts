@@ -6,6 +6,7 @@ import {
   type StoredBackoff,
   type WireObject,
 } from '../contract/index.js';
+import { NO_KEYS, openArguments } from '../encryption/index.js';
 import { BULLMQ_PREFIX } from '../features/schedules/index.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import { type DefinedJobClass, defineJob } from '../jobs/define-job.js';
@@ -173,7 +174,7 @@ export function storedJobOf(
 
 export function dataOf(args: WireObject | undefined, label: Label): unknown {
   const stored = args?.['data'];
-  if (stored === undefined) return args;
+  if (stored === undefined) return args && openArguments(NO_KEYS, args);
   return label.isText ? JSON.parse(stored as string) : DATA.decode(stored, []);
 }
 

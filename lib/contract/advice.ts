@@ -7,6 +7,7 @@ const VARIABLES = {
   inbox: 'INBOX',
   monitoring: 'MONITORING',
   limits: 'LIMITS',
+  encryption: 'ENCRYPTION_KEYS',
 };
 
 /** The advice for another backend that gets one of these options. */

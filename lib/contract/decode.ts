@@ -4,6 +4,7 @@ import { DecodingDefectException, MalformedQueuedJobDataException } from './exce
 import {
   type ChainStep,
   DEFERRED_RANK,
+  ENCRYPTION_FEATURE,
   FEATURE_FIELDS,
   FEATURES_VERSION,
   type JobBody,
@@ -32,6 +33,7 @@ type Fields = { readonly [field: string]: unknown };
 const SHA256 = /^[0-9a-f]{64}$/;
 /** RFC 3339 in UTC, to the millisecond or finer. */
 const PUSHED_AT = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$/;
+const KNOWN_FEATURES: ReadonlySet<string> = new Set([...FEATURE_FIELDS, ENCRYPTION_FEATURE]);
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
 /** Validates an item that a backend reserved and turns it into a job. Never throws. */
@@ -75,8 +77,7 @@ function decodeEnvelope(item: ReservedItem): Decoded {
 }
 
 function requiresUnknownFeature({ requires = [] }: Fields): boolean {
-  const known: readonly string[] = FEATURE_FIELDS;
-  return names(requires, 'body.requires').some((feature) => !known.includes(feature));
+  return names(requires, 'body.requires').some((feature) => !KNOWN_FEATURES.has(feature));
 }
 
 function decodeHeader(raw: Fields, v: number): JobHeader {

@@ -28,6 +28,15 @@ export const FEATURE_FIELDS = [
   'parent',
 ] as const satisfies readonly (keyof JobBody)[];
 
+/** The entry of `args` that holds the ciphertext of the sensitive ones. No class can have an argument of this name. */
+export const ENCRYPTED_ARGUMENT = '#encrypted';
+
+/** The feature that a job requires if it or a later job of its chain has that entry. */
+export const ENCRYPTION_FEATURE = 'encryption';
+
+/** Takes the place of an encrypted value, in the stored job and in the displays of a process without the key. */
+export const ENCRYPTED = '[encrypted]';
+
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
 export const DEFERRED_RANK = 1_000;
 
@@ -102,7 +111,7 @@ export type WireObject = { readonly [key: string]: WireValue };
 
 /** The serialized constructor arguments of a job. */
 export interface StoredArguments {
-  /** The encoded arguments, by property name. */
+  /** The encoded arguments, by property name. With `encryption`, the sensitive ones are encrypted. */
   readonly args: WireObject;
   /**
    * The arguments that were undefined although their parameter has no default. An argument of an event's constructor is
@@ -115,7 +124,7 @@ export interface StoredArguments {
 export interface StoredResult {
   /** JSON data without the job's secrets. It is the only form that may be shown. */
   readonly result?: WireValue | undefined;
-  /** The value in the format of `@Arg(Object)`, with its secrets. It is absent if `result` is already exact. */
+  /** The value in the format of `@Arg(Object)`, with its secrets, or its ciphertext. It is absent if `result` is already exact. */
   readonly exactResult?: WireValue | undefined;
 }
 
@@ -239,6 +248,8 @@ export function encodeEnvelope(
   for (const field of FEATURE_FIELDS)
     if (body[field] !== undefined || (body.chain.length > 0 && isSetOnAny(body.chain, field)))
       requires.push(field);
+  if (hasEncryptedArguments(body) || body.chain.some(hasEncryptedArguments))
+    requires.push(ENCRYPTION_FEATURE);
   if (requires.length === 0) return { header, body: encodeBody(body) };
   const graceRounds = body.dueAt === undefined ? 0 : UNSTARTED_MARK;
   return {
@@ -246,6 +257,10 @@ export function encodeEnvelope(
     // A spread that adds a field is several times slower.
     body: JSON.stringify(Object.assign({}, body, { requires })),
   };
+}
+
+export function hasEncryptedArguments({ args }: StoredArguments): boolean {
+  return args[ENCRYPTED_ARGUMENT] !== undefined;
 }
 
 function isSetOnAny(links: readonly Partial<JobBody>[], field: keyof JobBody): boolean {

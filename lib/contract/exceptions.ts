@@ -329,6 +329,24 @@ export class JobReconstructionException extends QueueException {
 }
 
 /**
+ * A stored value is encrypted with a key that this process lacks. The message has the key's id. Nothing is lost.
+ *
+ * @publicApi
+ */
+export class MissingEncryptionKeyException extends QueueException {
+  readonly code = 'MISSING_ENCRYPTION_KEY';
+}
+
+/**
+ * An encrypted value has been changed or damaged since it was stored.
+ *
+ * @publicApi
+ */
+export class DecryptionFailedException extends QueueException {
+  readonly code = 'DECRYPTION_FAILED';
+}
+
+/**
  * A job crashed its worker or lost its lease more often than the crash limit allows. It failed permanently without running again.
  *
  * @publicApi

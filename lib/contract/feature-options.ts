@@ -1,7 +1,17 @@
 import * as v from 'valibot';
-import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
+import { ENCRYPTION, type EncryptionOptions, rejectMisspeltEncryption } from '../encryption/option.js';
+import {
+  BOOLEAN,
+  type EntriesOf,
+  integer,
+  must,
+  parseOptions,
+  type Schema,
+  strictOptions,
+} from '../internal/options.js';
 import type { Capabilities } from './capabilities.js';
 import { byQueue, isName, NAME, POSITIVE_SECONDS } from './checks.js';
+import { QueueConfigurationException } from './exceptions.js';
 import { LIMITS, type QueueLimits } from './limits.js';
 
 /**
@@ -48,7 +58,11 @@ export interface FeatureOptions {
    * seconds without starting loses its unique key. Defaults to one day.
    */
   readonly uniqueKeyExpirySeconds?: number;
+  /** Encrypts sensitive values before they are stored. All processes that use the connection need it. Defaults to no encryption. */
+  readonly encryption?: EncryptionOptions | undefined;
 }
+
+export { type EncryptionOptions, rejectMisspeltEncryption };
 
 /** The retention of finished tracked jobs. */
 export interface HistoryOptions {
@@ -111,12 +125,19 @@ export const FEATURE_OPTIONS = {
   ),
   limits: v.optional(LIMITS, {}),
   uniqueKeyExpirySeconds: v.optional(POSITIVE_SECONDS, 24 * 3_600),
+  encryption: v.optional(ENCRYPTION),
 } satisfies EntriesOf<FeatureOptions>;
 
 export const FEATURE_SETTINGS = v.object(FEATURE_OPTIONS);
 
 /** `FeatureOptions` with their defaults. */
 export type FeatureSettings = v.InferOutput<typeof FEATURE_SETTINGS>;
+
+/** Validates the options of a backend function, or the `featureOptions` of a custom backend. */
+export function parseBackendOptions<Output>(owner: string, schema: Schema<Output>, options: unknown): Output {
+  rejectMisspeltEncryption(owner, options, QueueConfigurationException);
+  return parseOptions(owner, schema, options, QueueConfigurationException);
+}
 
 /** The options of each backend as the application gave them, without the defaults. */
 export const GIVEN_FEATURES = new WeakMap<object, FeatureOptions>();

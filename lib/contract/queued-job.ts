@@ -1,7 +1,7 @@
 import { integer } from '../internal/options.js';
 import { isName, MAX_ATTEMPTS, MAX_PRIORITY, MIN_PRIORITY, NAME, parseArgument, PRIORITY } from './checks.js';
 import type { GrantedClaim } from './commit.js';
-import type { JobBody, JobHeader, WireValue } from './envelope.js';
+import type { JobBody, JobHeader, WireObject, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
 
 /** The argument of `QueuedJob`'s constructor. */
@@ -14,6 +14,8 @@ export interface QueuedJobFields {
   readonly lost?: AbortSignal | undefined;
   /** @internal */
   readonly crashes?: number | undefined;
+  /** @internal */
+  readonly openedArgs?: WireObject | undefined;
 }
 
 /**
@@ -37,6 +39,8 @@ export class QueuedJob {
   declare claim?: GrantedClaim;
   /** @internal See `ReservedItem.crashes`. */
   declare readonly crashes?: number;
+  /** @internal The arguments after decryption. `body` stays encrypted, because that is what is stored again. */
+  declare openedArgs?: WireObject;
 
   constructor(fields: QueuedJobFields) {
     assertValid(fields);
@@ -47,6 +51,7 @@ export class QueuedJob {
     this.leaseSeconds = fields.leaseSeconds;
     this.lost = fields.lost ?? null;
     if (fields.crashes !== undefined) this.crashes = fields.crashes;
+    if (fields.openedArgs !== undefined) this.openedArgs = fields.openedArgs;
   }
 
   /** The id that the push returned. It is the same in every delivery. */
@@ -59,9 +64,9 @@ export class QueuedJob {
     return this.body.class;
   }
 
-  /** The serialized arguments by name. Sensitive ones are not redacted. */
+  /** The serialized arguments by name. Sensitive ones are decrypted and are not redacted. Without their key, they are `[encrypted]`. */
   get args(): { readonly [name: string]: WireValue } {
-    return this.body.args;
+    return this.openedArgs ?? this.body.args;
   }
 
   /** The number of this attempt, starting at 1. */

@@ -4,13 +4,25 @@ import { randomFillSync } from 'node:crypto';
 const pool = Buffer.alloc(4_096);
 let next = pool.length;
 
-/** Returns up to 4,096 random bytes as a string. */
-export function randomText(bytes: number, encoding: 'hex' | 'base64url'): string {
+/** Returns where the next unused bytes of the pool begin. */
+function take(bytes: number): number {
   if (next + bytes > pool.length) {
     randomFillSync(pool);
     next = 0;
   }
-  return pool.toString(encoding, next, (next += bytes));
+  return (next += bytes) - bytes;
+}
+
+/** Returns up to 4,096 random bytes as a string. */
+export function randomText(bytes: number, encoding: 'hex' | 'base64url'): string {
+  const start = take(bytes);
+  return pool.toString(encoding, start, start + bytes);
+}
+
+/** Returns up to 4,096 random bytes. */
+export function randomBuffer(bytes: number): Buffer {
+  const start = take(bytes);
+  return Buffer.from(pool.subarray(start, start + bytes));
 }
 
 let stem = '';

@@ -46,7 +46,7 @@ export interface DefineJobOptions<Data = unknown, Input = Data> extends Omit<
   readonly backoff?: StoredBackoff | AsyncBackoff<DefinedJob<Data>>;
   /** Returns the group of a job when it is pushed, such as its tenant, or null or undefined for none. */
   readonly group?: (job: DefinedJob<Input>) => GroupName | undefined;
-  /** The fields of `data` that logs, events and the dashboard show as `[redacted]`, or true for all of it. */
+  /** The fields of `data` that logs, events and the dashboard show as `[redacted]` and that `encryption` encrypts, or true for all of it. */
   readonly sensitive?: boolean | readonly FieldOf<Input>[];
 }
 

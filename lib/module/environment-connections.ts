@@ -19,6 +19,7 @@ import {
   selectingVariables,
   SQL_OPTIONS,
 } from './configuration/database-variables.js';
+import { readEncryption } from './configuration/encryption-variable.js';
 import { nodeEnvFiles, peekAtDotEnv } from './configuration/env-file.js';
 import {
   findMisspelling,
@@ -196,7 +197,7 @@ export function readConnection(
   );
   const prefix = readInherited(variables, CONNECTION_OPTIONS.prefix);
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
-  const features = readFeatures(variables);
+  const features = { ...readFeatures(variables), ...readEncryption(variables, reader.isCli) };
   const inbox = readInbox(variables, backend, warn);
   const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
   // The connection's own URL keeps the variables that complete it, such as REDIS_DB.

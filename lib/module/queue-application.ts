@@ -37,6 +37,7 @@ import {
   type JobEventListener,
   WorkerLog,
 } from '../worker/index.js';
+import { unusedKeysWarning } from './configuration/encryption-variable.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { assertConnectionNames, invalid, unknownConnection } from './connections.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
@@ -248,6 +249,10 @@ export class QueueApplication
     const { used, warnings, ignored } = inspectEnvironment(process.env, names, hasMikroOrm);
     if (fromEnvironment) this.logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
     for (const warning of warnings) this.logger.warn(warning);
+    const stored = this.connections.all().filter(({ backend }) => backend.capabilities.durable);
+    const mayMissKeys = !fromEnvironment && stored.length > 0 && !stored.some(({ keyring }) => keyring.isOn);
+    const unusedKeys = mayMissKeys ? unusedKeysWarning(process.env) : null;
+    if (unusedKeys !== null) this.logger.warn(unusedKeys);
     if (ignored.length > 0)
       this.logger.debug(`Ignored variables that the platform sets: ${ignored.join(', ')}.`);
   }

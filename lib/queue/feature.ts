@@ -231,6 +231,8 @@ export interface HeldDelivery {
   endWithAck(): void;
   /** Corrects the number of this attempt. Only `beforeRun` may call it. */
   setAttempts(attempts: number): void;
+  /** Applies the retry policy to an error, as if the job had thrown it. */
+  verdictOn(error: unknown): Awaitable<Verdict>;
   /** Asks the handler to end. Only the first reason counts. */
   abort(reason: Error): void;
   /** Runs `work` in the telemetry context of the delivery. */

@@ -3,6 +3,7 @@ import {
   type ChainStep,
   encodeBody,
   encodeEnvelope,
+  hasEncryptedArguments,
   hasGroups,
   InvalidQueueArgumentException,
   type JobBody,
@@ -23,6 +24,7 @@ import {
   type TrackOption,
   UnserializableJobException,
 } from '../contract/index.js';
+import { encryptArguments, type Keyring } from '../encryption/index.js';
 import { randomIdDigits } from '../internal/random.js';
 import {
   BudgetExceeded,
@@ -67,6 +69,7 @@ export interface PushRequest {
 /** What a push needs of its `QueueConnection`. */
 export interface PushTarget {
   readonly backend: QueueBackend;
+  readonly keyring: Keyring;
   warnOnce(message: string): void;
 }
 
@@ -304,7 +307,8 @@ function argumentsOf({ definition, job, target, group }: CheckedPush, budget: Si
   const stored = encodeArguments(definition, job, budget);
   const warning = unstableSchemaWarning(definition) ?? secretGroupWarning(definition, stored.args, group);
   if (warning !== undefined) target.warnOnce(warning);
-  return stored;
+  const args = encryptArguments(target.keyring, definition, stored.args);
+  return args === stored.args ? stored : { ...stored, args };
 }
 
 /** The number of fields that every push sets in its body. */
@@ -315,7 +319,8 @@ const envelopeOf: typeof encodeEnvelope = (body, fields) => {
   let count = 0;
   for (const field in body) if (body[field as keyof JobBody] !== undefined) count += 1;
   const { id, pushedAt, args, maxAttempts, metadata, chain } = body;
-  if (count !== REQUIRED_FIELDS || chain.length > 0) return encodeEnvelope(body, fields);
+  if (count !== REQUIRED_FIELDS || chain.length > 0 || hasEncryptedArguments(body))
+    return encodeEnvelope(body, fields);
   const plain = { id, pushedAt, class: body.class, args, maxAttempts, metadata, chain };
   return { header: newHeader(fields), body: encodeBody(plain) };
 };

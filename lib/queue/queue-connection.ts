@@ -18,6 +18,7 @@ import {
   nowOn,
   type ObservedConnection,
   parseArgument,
+  parseBackendOptions,
   ping,
   QUEUE_NAMES,
   type QueueBackend,
@@ -33,8 +34,8 @@ import {
   type WaitOptions,
   type WatchingWorker,
 } from '../contract/index.js';
+import { Keyring } from '../encryption/index.js';
 import { within } from '../internal/deadline.js';
-import { parseOptions } from '../internal/options.js';
 import type { JobRegistry } from '../jobs/index.js';
 import type { CommittedPush } from '../state/index.js';
 import { StateClient } from '../state/state-client.js';
@@ -100,6 +101,7 @@ export class QueueConnection implements ObservedConnection {
   readonly pusher: Pusher;
   readonly settler: Settler;
   readonly settings: FeatureSettings;
+  readonly keyring: Keyring;
   readonly timers: Timers;
   readonly reporter: QueueReporter;
   readonly registry: QueueConnectionOptions['registry'];
@@ -128,12 +130,13 @@ export class QueueConnection implements ObservedConnection {
     this.reporter = reporter;
     this.workers = backend.watchingWorkers ?? new Set();
     this.registry = options.registry;
-    this.settings = parseOptions(
+    this.settings = parseBackendOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,
       backend.featureOptions ?? {},
-      QueueConfigurationException,
     );
+    // A backend that runs each job inside its push stores nothing.
+    this.keyring = new Keyring(backend.capabilities.delivers ? this.settings.encryption?.keys : []);
     this.storedName = this.settings.storedName ?? name;
     this.timers = new Timers(this.storedName, () => this.state('A timer'));
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
@@ -144,7 +147,7 @@ export class QueueConnection implements ObservedConnection {
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
     this.pusher = new Pusher(this, this.telemetry, pushHooks, options);
     this.settler = new Settler(this, chains);
-    this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
+    this.#receiver = new Receiver(backend, this.keyring, (message) => reporter.warn(message));
   }
 
   get driver(): string {

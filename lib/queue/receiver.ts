@@ -17,6 +17,7 @@ import {
   type SettleOutcome,
   type WaitOptions,
 } from '../contract/index.js';
+import { type Keyring, withOpenedArguments } from '../encryption/index.js';
 import { sleep } from '../internal/time.js';
 import { asError } from './failure-of.js';
 import type { Feature } from './feature.js';
@@ -80,13 +81,15 @@ const MOST_REGROUPED = 1_000;
 /** Reserves items and decodes them. It settles those that are not jobs, so that they never block a queue or a batch. */
 export class Receiver {
   readonly #backend: QueueBackend;
+  readonly #keyring: Keyring;
   readonly #warn: (message: string) => void;
   /** The serials at which jobs were moved to their groups, by id. */
   readonly #regrouped = new Map<string, number>();
   #dropsGroups = false;
 
-  constructor(backend: QueueBackend, warn: (message: string) => void) {
+  constructor(backend: QueueBackend, keyring: Keyring, warn: (message: string) => void) {
     this.#backend = backend;
+    this.#keyring = keyring;
     this.#warn = warn;
   }
 
@@ -195,7 +198,7 @@ export class Receiver {
       const { queue, claimedAt } = items[index] as ClaimedItem;
       if (decoded.kind === 'job' && fields && claimedAt !== undefined)
         decoded.job.claim = { fields, requestedAt, claimedAt };
-      if (decoded.kind === 'job') results.push(decoded.job);
+      if (decoded.kind === 'job') results.push(withOpenedArguments(this.#keyring, decoded.job));
       else if (decoded.kind === 'defect') results.push(decoded.error);
       else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));
       else if (decoded.kind === 'misplaced') this.#noteRegrouped(decoded.job, outcomes[index]);

@@ -1,5 +1,6 @@
-import { types } from 'node:util';
+import { isDeepStrictEqual, types } from 'node:util';
 import { type StoredResult, UnserializableResultException, type WireValue } from '../contract/index.js';
+import { decryptResult, encryptResult, type Keyring, NO_KEYS, RESULT } from '../encryption/index.js';
 import { dateCodec } from '../jobs/arguments/built-in-codecs.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import { InvalidValue, toWireValue, type WireFormat } from '../jobs/arguments/wire-value.js';
@@ -51,8 +52,16 @@ export function storedProgress(job: string, value: unknown, redact: Redact): Wir
   }
 }
 
-/** Copies a result for display, and also exactly if that differs. Throws `UnserializableResultException`. */
-export function storedResult(job: string, value: unknown, secrets: () => readonly string[]): StoredResult {
+/**
+ * Copies a result for display, and also exactly if that differs. An exact copy that holds a secret is encrypted. Throws
+ * `UnserializableResultException`.
+ */
+export function storedResult(
+  job: string,
+  value: unknown,
+  secrets: () => readonly string[],
+  keyring = NO_KEYS,
+): StoredResult {
   if (UnstorableResult.is(value)) throw value.error;
   try {
     if (value === undefined) return { result: undefined };
@@ -65,23 +74,39 @@ export function storedResult(job: string, value: unknown, secrets: () => readonl
     const plain = asJsonData(value);
     if (plain === undefined) {
       const exactResult = exactOf(value);
-      return {
-        result: withinLimit(displayed(EXACT.decode(exactResult, []), redactor(found)), limit),
-        exactResult,
-      };
+      const shownWith = (redact: Redact): WireValue => displayed(EXACT.decode(exactResult, []), redact);
+      const stored = { result: withinLimit(shownWith(redactor(found)), limit), exactResult };
+      const mayHoldSecret = keyring.isOn && found.length > 0;
+      return mayHoldSecret && !isDeepStrictEqual(stored.result, shownWith(String))
+        ? encrypted(keyring, stored)
+        : stored;
     }
     const result = found.length === 0 ? plain : displayed(plain, redactor(found));
     const text = result === plain ? null : JSON.stringify(result);
     if (text === null || text === JSON.stringify(plain)) return { result: withinLimit(plain, limit) };
     // `[redacted]` can be longer than the secret, which must not cost a value that fits.
-    return { result: Buffer.byteLength(text) > limit ? REDACTED : result, exactResult: exactOf(plain) };
+    const shown = Buffer.byteLength(text) > limit ? REDACTED : result;
+    return encrypted(keyring, { result: shown, exactResult: exactOf(plain) });
   } catch (error) {
     throw notStored('result', job, error);
   }
 }
 
-/** Returns what the handler returned. Throws `UnserializableResultException`. */
-export function exactResultOf(job: string, { result, exactResult }: StoredResult): unknown {
+/** A record has room for two copies of the largest size. If the ciphertext is larger than that size, the other copy makes room. */
+function encrypted(keyring: Keyring, stored: StoredResult): StoredResult {
+  if (!keyring.isOn) return stored;
+  const { exactResult } = encryptResult(keyring, RESULT, { exactResult: stored.exactResult });
+  const bytes = Buffer.byteLength(JSON.stringify([stored.result, exactResult]));
+  return { result: bytes > 2 * MAX_BYTES.result ? REDACTED : stored.result, exactResult };
+}
+
+/**
+ * Returns what the handler returned.
+ *
+ * @throws UnserializableResultException, MissingEncryptionKeyException or DecryptionFailedException
+ */
+export function exactResultOf(job: string, stored: StoredResult, keyring = NO_KEYS): unknown {
+  const { result, exactResult } = decryptResult(keyring, RESULT, stored);
   try {
     return exactResult === undefined ? result : EXACT.decode(exactResult, []);
   } catch {

@@ -6,6 +6,7 @@ import { SqliteDialect } from '../../lib/backends/sql/dialects/sqlite.dialect.js
 import { StatementFailed, translateError } from '../../lib/backends/sql/server-errors.js';
 import { CLOCK, encodeBody, type QueuedJob, type SettleOutcome } from '../../lib/contract/index.js';
 import * as exceptions from '../../lib/contract/exceptions.js';
+import { Keyring } from '../../lib/encryption/index.js';
 import { JobFailedPermanently } from '../../lib/events/index.js';
 import { Handle, Job, type JobDelivery } from '../../lib/jobs/index.js';
 import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
@@ -41,6 +42,9 @@ class TakesText extends Note {
   override handle(_text?: string): void {}
 }
 Job({ args: ['text'] })(TakesText);
+
+const keyring = new Keyring([Buffer.alloc(32).toString('base64')]);
+const encrypted = (purpose: string) => keyring.encrypt(purpose, [PAYLOAD]);
 
 class Silent {
   async use(): Promise<void> {}
@@ -334,6 +338,15 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
     },
     code: 'TRANSACTION_REQUIRED',
     names: ['transaction'],
+  },
+  MissingEncryptionKeyException: {
+    by: () => thrownBy(() => new Keyring().decrypt('result', encrypted('result'))),
+    code: 'MISSING_ENCRYPTION_KEY',
+    names: [...keyring.ids, 'encryption.keys'],
+  },
+  DecryptionFailedException: {
+    by: () => thrownBy(() => keyring.decrypt('result', encrypted('another purpose'))),
+    code: 'DECRYPTION_FAILED',
   },
   UnresolvableJobParameterException: {
     by: () => {

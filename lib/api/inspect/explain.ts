@@ -108,7 +108,7 @@ export async function explain(
     readFleet(),
   ]);
   const workers = fleet?.workers ?? null;
-  const summarizer = new Summarizer(connection.registry, query.showArgs);
+  const summarizer = new Summarizer(connection, query.showArgs);
   const found = summaryOfLocated(located, summarizer) ?? runningSummary(connection, id, workers);
   const mayBeBlocked =
     connection.hasStateStore && !located.stored && (found?.state ?? 'waiting') === 'waiting';

@@ -8,7 +8,7 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../../internal/options.js';
-import { inParts, type QueueConnection } from '../../queue/index.js';
+import { inParts } from '../../queue/index.js';
 import {
   errorPatternOf,
   JOB_FILTER,
@@ -17,6 +17,7 @@ import {
   matches,
   signatureOf,
   Summarizer,
+  type Viewer,
 } from './job-summary.js';
 import { failedSource, pagesOf } from './scan.js';
 
@@ -121,7 +122,7 @@ export function addToGroup<Fields>(
 export class FailedSelection {
   constructor(
     private readonly backend: FailedJobsBackend,
-    private readonly registry: QueueConnection['registry'],
+    private readonly viewer: Viewer,
     private readonly filter: FailedJobsSelection,
   ) {}
 
@@ -180,7 +181,7 @@ export class FailedSelection {
     stops: (scanned: number) => boolean,
     queues: readonly (string | undefined)[] = [this.filter.queue],
   ) {
-    const summarizer = new Summarizer(this.registry, this.filter.showArgs, this.filter.text !== undefined);
+    const summarizer = new Summarizer(this.viewer, this.filter.showArgs, this.filter.text !== undefined);
     const lists = queues.map((queue) => pagesOf(failedSource(this.backend, queue)));
     let scanned = 0;
     let isComplete = true;

@@ -13,24 +13,24 @@ const FINGERPRINT_KEY = randomBytes(16);
  * first jobs of the queue must tell whether a name is a sensitive argument. Without any, all are hidden. A hidden name gets a fingerprint.
  */
 export async function groupLabels(
-  { backend, registry }: QueueConnection,
+  connection: QueueConnection,
   queue: string,
 ): Promise<(group: string) => string> {
+  const { backend, registry } = connection;
   const classes = registry?.().definitions().filter(hasSensitiveArgs) ?? [];
   if (classes.length === 0 || !canBrowse(backend)) return (group) => group;
   const unseen = new Set(
     classes.filter((each) => each.group && each.queue === queue).map(({ name }) => name),
   );
+  const summarizer = new Summarizer(connection, false, false);
   const isSecret = new Map<string, boolean>();
   for (const state of ['ready', 'delayed', 'reserved'] as const)
     for (const stored of (await backend.listJobs({ queue, state, limit: SAMPLE_SIZE })).jobs) {
-      const { group, class: name = '', args } = jobIn(stored)?.body ?? {};
-      if (group === undefined) continue;
-      unseen.delete(name);
-      isSecret.set(
-        group,
-        isSecret.get(group) || new Summarizer(registry).redactorOf(name, args)(group) !== group,
-      );
+      const body = jobIn(stored)?.body;
+      if (body?.group === undefined) continue;
+      const { group } = body;
+      unseen.delete(body.class);
+      isSecret.set(group, isSecret.get(group) || summarizer.ofBody(queue, body, null).group !== group);
     }
   const hidesOthers =
     unseen.size > 0 ||

@@ -34,7 +34,8 @@ export type SearchState = (typeof SEARCH_STATES)[number];
 /** The error of a job that a worker has postponed, which is not stored. */
 export const NOT_REBUILT = {
   name: 'JobReconstructionException',
-  message: 'A worker could not rebuild the job, because its class is unknown or has changed.',
+  message:
+    'A worker could not rebuild the job, because its class is unknown or has changed, or an encryption key is missing.',
 };
 
 const STATE_STORE_DOWN =
@@ -48,7 +49,7 @@ export async function firstJobs(
   queue: string,
   states: readonly (SearchState | 'parked')[],
 ): Promise<JobSummary[]> {
-  const lists = new Lists(connection, new Summarizer(connection.registry, false, false), {
+  const lists = new Lists(connection, new Summarizer(connection, false, false), {
     skipsRuns: true,
     sparesDeadLetters: true,
   });

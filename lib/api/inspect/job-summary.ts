@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import {
+  ENCRYPTED,
   type JobBody,
   type JobRun,
   plainObject,
@@ -9,6 +10,7 @@ import {
   type StoredJob,
   type WireObject,
 } from '../../contract/index.js';
+import { isLocked, openArguments } from '../../encryption/index.js';
 import { unwrapped } from '../../features/outbox/index.js';
 import {
   type JobRecord,
@@ -20,7 +22,7 @@ import {
 } from '../../features/tracking/index.js';
 import { CAUSE, reasonsOf } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, must } from '../../internal/options.js';
-import { redactArguments, secretsOf } from '../../jobs/index.js';
+import { hasSensitiveArgs, redactArguments, secretsOf } from '../../jobs/index.js';
 import { displayed, jobIn, type QueueConnection, type Redact, redactor } from '../../queue/index.js';
 
 /**
@@ -197,10 +199,13 @@ export function bullMqIdOf({ id, name, metadata }: JobSummary): string | null {
   return success && (output.name || 'unnamed') === name ? (output.id ?? id) : null;
 }
 
+/** What a process needs to show a job: its classes and its keys. */
+export type Viewer = Pick<QueueConnection, 'registry' | 'keyring'>;
+
 /** Turns stored jobs and records into summaries. */
 export class Summarizer {
   constructor(
-    private readonly registry: QueueConnection['registry'],
+    private readonly viewer: Viewer,
     private readonly showArgs = false,
     private readonly needsArgs = true,
   ) {}
@@ -258,22 +263,27 @@ export class Summarizer {
 
   /** The worker has redacted what it stored, but an argument may have been marked as sensitive since then. */
   redactorOf(name: string | null, args: WireObject | null | undefined): Redact {
-    const definition = this.registry?.().find(name ?? '');
-    return redactor(definition && args ? secretsOf(definition, args) : []);
+    const { registry, keyring } = this.viewer;
+    const definition = registry?.().find(name ?? '');
+    return redactor(definition && args ? secretsOf(definition, openArguments(keyring, args)) : []);
   }
 
   #redacted(job: JobSummary): JobSummary {
     if (job.args === null) return job;
-    const definition = this.registry?.().find(job.name ?? '');
-    if (!definition) return this.showArgs || bullMqIdOf(job) !== null ? job : { ...job, args: null };
+    const { registry, keyring } = this.viewer;
+    const definition = registry?.().find(job.name ?? '');
+    if (!definition && !this.showArgs && bullMqIdOf(job) === null) return { ...job, args: null };
+    const args = openArguments(keyring, job.args);
+    if (!definition) return { ...job, args };
     const { group, metadata, error } = job;
-    const redact = this.redactorOf(job.name, job.args);
+    const redact = redactor(secretsOf(definition, args));
     return {
       ...job,
-      group: group && redact(group),
+      // Without the key, nothing tells whether the group is one of the secrets.
+      group: group && (isLocked(args) && hasSensitiveArgs(definition) ? ENCRYPTED : redact(group)),
       metadata: displayed(metadata, redact) as JobSummary['metadata'],
       error: error && { name: redact(error.name), message: redact(error.message) },
-      args: this.needsArgs ? (displayed(redactArguments(definition, job.args), redact) as WireObject) : null,
+      args: this.needsArgs ? (displayed(redactArguments(definition, args), redact) as WireObject) : null,
     };
   }
 }

@@ -113,7 +113,7 @@ function searchStateOf({ state, runAt }: JobSummary): SearchState {
 export async function search(connection: QueueConnection, options: JobSearchOptions): Promise<JobSearchPage> {
   const query = parseArgument('search()', OPTIONS, options);
   const queues = query.queues ?? (await knownQueues(connection));
-  const summarizer = new Summarizer(connection.registry, query.showArgs);
+  const summarizer = new Summarizer(connection, query.showArgs);
   const lists = new Lists(connection, summarizer);
   const { notes } = lists;
   if (!query.queues && connection.hasStateStore && !(await connection.feature(Monitoring).isOn()))
@@ -161,7 +161,7 @@ export async function searchNewest(
 ): Promise<NewestJobs> {
   const query = parseArgument('search()', OPTIONS, options);
   const { queues } = options;
-  const lists = new Lists(connection, new Summarizer(connection.registry, query.showArgs), how);
+  const lists = new Lists(connection, new Summarizer(connection, query.showArgs), how);
   const isUnfinished = (state: SearchState): boolean => ['ready', 'delayed', 'running'].includes(state);
   // One request saves several for each empty queue.
   const skipsEmpty =

@@ -107,7 +107,7 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
     if (Number(stored?.header?.graceRounds) % UNSTARTED_MARK > 0)
       return reason(
         'not-rebuilt',
-        `A worker could not rebuild it, because its class is unknown or has changed. It is tried again ${formatWhen(runAt)}.`,
+        `A worker could not rebuild it, because its class is unknown or has changed, or an encryption key is missing. It is tried again ${formatWhen(runAt)}.`,
       );
     if (stored?.header?.deferrals && job.attempts === 0)
       return reason(

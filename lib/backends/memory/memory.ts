@@ -6,12 +6,12 @@ import {
   FEATURE_OPTIONS,
   type FeatureOptions,
   markBuiltIn,
-  QueueConfigurationException,
+  parseBackendOptions,
   SQL_ONLY,
   withFeatures,
   withIdentity,
 } from '../../contract/index.js';
-import { type EntriesOf, parseOptions, positive, unknownOptions } from '../../internal/options.js';
+import { type EntriesOf, positive, unknownOptions } from '../../internal/options.js';
 import { MemoryBackend, type MemoryClock, SYSTEM_CLOCK } from './memory-backend.js';
 
 /** Options of `memory()`. */
@@ -41,12 +41,7 @@ const OPTIONS = v.object({
  * @publicApi
  */
 export function memory(options: MemoryOptions = {}): BackendFactory {
-  const { leaseSeconds, clock, failedJobs, limits } = parseOptions(
-    'memory()',
-    OPTIONS,
-    options,
-    QueueConfigurationException,
-  );
+  const { leaseSeconds, clock, failedJobs, limits } = parseBackendOptions('memory()', OPTIONS, options);
   return withIdentity((context) => {
     for (const warning of unknownOptions('memory()', OPTIONS, options, SQL_ONLY)) context.warn(warning);
     const backend = new MemoryBackend(

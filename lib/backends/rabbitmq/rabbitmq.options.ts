@@ -6,18 +6,11 @@ import {
   failedJobsRetention,
   FEATURE_OPTIONS,
   type FeatureOptions,
-  QueueConfigurationException,
+  parseBackendOptions,
   SQL_ONLY,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import {
-  type EntriesOf,
-  integer,
-  must,
-  oneOf,
-  parseOptions,
-  unknownOptions,
-} from '../../internal/options.js';
+import { type EntriesOf, integer, must, oneOf, unknownOptions } from '../../internal/options.js';
 import { type BrokerAddress, brokerAddresses } from './address.js';
 
 /**
@@ -190,7 +183,7 @@ const SETTINGS = v.pipe(
 export type RabbitMqSettings = Readonly<v.InferOutput<typeof SETTINGS>>;
 
 export function rabbitMqSettings(options: RabbitMqOptions): RabbitMqSettings {
-  return parseOptions('rabbitmq()', SETTINGS, options, QueueConfigurationException);
+  return parseBackendOptions('rabbitmq()', SETTINGS, options);
 }
 
 /** Returns a warning for each option and each URL parameter that is ignored, and for a URL that is missing by mistake. */

@@ -7,6 +7,7 @@ import {
   FEATURE_OPTIONS,
   type FeatureOptions,
   QueueConfigurationException,
+  rejectMisspeltEncryption,
   SQL_ONLY,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
@@ -184,6 +185,7 @@ const SOURCES = ['url', 'cluster', 'client'] as const;
 
 /** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
 export function redisSettings(given: GivenOptions, impatience: Impatience = {}) {
+  rejectMisspeltEncryption('redis()', given, QueueConfigurationException);
   const warnings = unknownOptions('redis()', OPTIONS, given, SQL_ONLY);
   // Each key is read from the object itself, which may be a configuration class with getters.
   const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));

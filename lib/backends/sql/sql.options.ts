@@ -4,6 +4,7 @@ import {
   type FailedJobsOption,
   FEATURE_OPTIONS,
   type FeatureOptions,
+  parseBackendOptions,
   QueueConfigurationException,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
@@ -14,7 +15,6 @@ import {
   integer,
   must,
   oneOf,
-  parseOptions,
   positive,
   unknownOptions,
 } from '../../internal/options.js';
@@ -218,7 +218,7 @@ export type SqlSettings = ReturnType<typeof sqlSettings>;
 
 /** Validates the options and applies their defaults. `owner` begins each message, such as "sql()". */
 export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql()') {
-  const parsed = parseOptions(owner, OPTIONS, options, QueueConfigurationException);
+  const parsed = parseBackendOptions(owner, OPTIONS, options);
   const { leaseSeconds, failedJobs, poolSize, notify, inbox } = parsed;
   if (inbox && parsed.outbox !== undefined) {
     throw new QueueConfigurationException(

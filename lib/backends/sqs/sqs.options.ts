@@ -1,8 +1,8 @@
 import type { SQSClient, SQSClientConfig } from '@aws-sdk/client-sqs';
 import * as v from 'valibot';
-import { FEATURE_OPTIONS, type FeatureOptions, QueueConfigurationException } from '../../contract/index.js';
+import { FEATURE_OPTIONS, type FeatureOptions, parseBackendOptions } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import { BOOLEAN, type EntriesOf, integer, must, parseOptions } from '../../internal/options.js';
+import { BOOLEAN, type EntriesOf, integer, must } from '../../internal/options.js';
 import { BATCH_BYTES, MAX_NAME_LENGTH, MAX_VISIBILITY_SECONDS } from './message.js';
 
 /**
@@ -115,5 +115,5 @@ const SETTINGS = v.pipe(
 export type SqsSettings = Readonly<v.InferOutput<typeof SETTINGS>>;
 
 export function sqsSettings(options: SqsOptions): SqsSettings {
-  return parseOptions('sqs()', SETTINGS, options, QueueConfigurationException);
+  return parseBackendOptions('sqs()', SETTINGS, options);
 }

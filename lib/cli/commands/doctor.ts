@@ -61,6 +61,7 @@ export const doctorCommand = command({
     const { backend, name } = connection;
     const findings: Shown[] = [
       ok('connection', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
+      encryptionFinding(connection),
     ];
     const add = async (topic: string, checking: Promise<Finding[]>) =>
       findings.push(...(await orFinding(topic, checking, observeSeconds)));
@@ -114,6 +115,15 @@ export const doctorCommand = command({
     return setup.exitCode || (findings.some(({ level }) => level === 'problem') ? 1 : 0);
   },
 });
+
+/** The command cannot see the application's options, so it reports its own. */
+function encryptionFinding({ keyring }: QueueConnection): Finding {
+  const [first, ...others] = keyring.ids;
+  if (first === undefined)
+    return ok('encryption', 'is off in this configuration, which stores sensitive values unencrypted');
+  const readOnly = others.length === 0 ? '' : `, and also decrypts with ${others.join(', ')}`;
+  return ok('encryption', `is on. It encrypts with the key ${first}${readOnly}`);
+}
 
 interface Check {
   readonly findings: readonly Finding[];

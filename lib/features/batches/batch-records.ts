@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { nowOn, type StateWrite, type StoredResult } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import type { QueueConnection } from '../../queue/index.js';
 import {
@@ -132,6 +133,8 @@ export class BatchRecords extends Records<BatchRecord> {
     kind: this.kind,
     ...JOURNAL,
   });
+  /** Decrypts the results of a flow. */
+  readonly keyring: Keyring;
   readonly #tracker: Tracker;
   readonly #steps: () => BatchCancelListener;
   readonly #retentionMs: number;
@@ -149,6 +152,7 @@ export class BatchRecords extends Records<BatchRecord> {
       },
       storage: (batch, id) => this.#storageOf(batch, id),
     });
+    this.keyring = connection.keyring;
     this.#tracker = tracker;
     this.#steps = steps;
     this.#retentionMs = Math.min(Math.ceil(connection.settings.history.maxAgeSeconds * 1_000), KEPT_MS);

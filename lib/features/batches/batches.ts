@@ -1,5 +1,6 @@
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import { encodeEnvelope, type FailureCause, type JobBody, type QueuedJob } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -131,7 +132,11 @@ export class Batches implements Feature, BatchHooks {
     const { batch, chain } = job.body;
     if (batch?.index === undefined || !this.#connection.hasStateStore) return undefined;
     if (outcome.state === 'succeeded' && chain.length > 0) return undefined;
-    const entry = { id: batch.id, report: reportOf(job, batch.index, outcome), isAwaited };
+    const entry = {
+      id: batch.id,
+      report: reportOf(job, batch.index, outcome, this.#connection.keyring),
+      isAwaited,
+    };
     // Each timer and each socket has a tick of its own.
     this.#nextTurn ??= nextEventLoopTurn().then(() => (this.#nextTurn = undefined));
     return this.#nextTurn.then(() => this.#journal.add(entry));
@@ -372,7 +377,7 @@ export class Batches implements Feature, BatchHooks {
   }
 }
 
-function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): MemberReport {
+function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome, keyring: Keyring): MemberReport {
   const { secrets = () => secretsOf(null, job.args) } = outcome;
   const state = MEMBER[outcome.state];
   if (outcome.state === 'cancelled') return { index, state };
@@ -389,7 +394,7 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): Member
   if (name === undefined) return { index, state };
   if (problem !== undefined) return { index, state, result: { name, problem } };
   try {
-    const stored = storedResult(job.class, result, secrets);
+    const stored = storedResult(job.class, result, secrets, keyring);
     return stored.result === undefined ? { index, state } : { index, state, result: { name, ...stored } };
   } catch (error) {
     return { index, state, result: { name, problem: errorText(error).message } };

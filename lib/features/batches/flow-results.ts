@@ -1,4 +1,5 @@
-import { UnserializableResultException } from '../../contract/index.js';
+import { MissingEncryptionKeyException, UnserializableResultException } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import { exactResultOf } from '../../queue/index.js';
 import { assertWritten } from '../../state/index.js';
 import type { BatchRecord } from './batch-record.js';
@@ -51,18 +52,20 @@ export async function readResults(
   const results = {};
   for (const member of indexes.flatMap((index) => shared[index] ?? []))
     Object.defineProperty(results, member.name, {
-      ...propertyOf(member),
+      ...propertyOf(member, records.keyring),
       enumerable: true,
       configurable: true,
     });
   return results;
 }
 
-export function propertyOf(member: MemberResult): PropertyDescriptor {
+/** Throws if a key is missing, so that a job that needs the result is postponed. */
+export function propertyOf(member: MemberResult, keyring: Keyring): PropertyDescriptor {
   try {
     if (member.problem !== undefined) throw new UnserializableResultException(member.problem);
-    return { value: exactResultOf(member.name, member), writable: true };
+    return { value: exactResultOf(member.name, member, keyring), writable: true };
   } catch (error) {
+    if (error instanceof MissingEncryptionKeyException) throw error;
     const { message } = error as Error;
     return {
       get(): never {

@@ -190,12 +190,15 @@ export async function readChildResults(
     succeeded.map(({ index }) => index),
   );
   for (const { name, status } of succeeded.filter((child) => !Object.hasOwn(results, child.name))) {
-    const property = propertyOf({
-      ...status,
-      name,
-      result: status?.result ?? null,
-      problem: status?.error?.message,
-    });
+    const property = propertyOf(
+      {
+        ...status,
+        name,
+        result: status?.result ?? null,
+        problem: status?.error?.message,
+      },
+      connection.keyring,
+    );
     Object.defineProperty(results, name, { ...property, enumerable: true });
   }
   return results;

@@ -1,4 +1,5 @@
-import { countReady, DeferJobException, LeaseLostException } from '../../contract/index.js';
+import { countReady, DeferJobException, ENCRYPTED, LeaseLostException } from '../../contract/index.js';
+import { isLocked } from '../../encryption/index.js';
 import { formatErrorLine } from '../../internal/format.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import {
@@ -287,6 +288,7 @@ export function shownGroup({ definition, job }: HeldDelivery): string | undefine
   if (group === undefined || (definition !== null && !hasSensitiveArgs(definition))) return group;
   const harmless = (definition && harmlessGroups.get(definition)) ?? new Set<string>();
   if (harmless.has(group)) return group;
+  if (isLocked(job.args)) return ENCRYPTED;
   const shown = redactor(secretsOf(definition, job.args))(group);
   if (harmless.size >= MAX_HARMLESS_GROUPS) harmless.clear();
   if (definition !== null && shown === group) harmlessGroups.set(definition, harmless.add(group));

@@ -8,17 +8,20 @@ import {
   type StoredResult,
   UnserializableResultException,
 } from '../../contract/index.js';
+import { decryptResult } from '../../encryption/index.js';
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
 import { PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import { dataFieldsOf } from './data-fields.js';
+import { PURPOSES } from './encrypted-steps.js';
 import type { RetryGate } from './retry-gate.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import { failed, HIDDEN, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
 import { shownOf } from './timeline.js';
 
-const MAX_CURSOR_BYTES = 1_024;
+/** A run record has room for 100 cursors of the first size, and ciphertext is a third larger. */
+const MAX_CURSOR_BYTES = { plain: 1_024, encrypted: 700 };
 const MAX_ENTRIES = 10_000;
 const CALLS_PER_YIELD = 20;
 const LONGEST_BACKOFF_SECONDS = { run: 366 * 86_400, undo: 86_400 };
@@ -188,11 +191,13 @@ function contextOf(
 ): StepContext {
   const { job, signal } = session.delivery;
   const idempotencyKey = session.idempotencyKeyOf(work);
+  const { keyring, view } = session;
+  const maxBytes = keyring.isOn ? MAX_CURSOR_BYTES.encrypted : MAX_CURSOR_BYTES.plain;
   const store = async (value: unknown): Promise<void> => {
-    const cursor = smallValue(value, MAX_CURSOR_BYTES);
+    const cursor = smallValue(value, maxBytes);
     if (cursor === null) {
       throw new InvalidStepException(
-        `checkpoint(): the cursor of the step "${work.name}" must be serializable and have at most ${MAX_CURSOR_BYTES} ` +
+        `checkpoint(): the cursor of the step "${work.name}" must be serializable and have at most ${maxBytes} ` +
           'bytes. Pass an id or an offset.',
       );
     }
@@ -204,7 +209,10 @@ function contextOf(
     attempt: number,
     idempotencyKey,
     signal,
-    cursor: valueOf(job.class, session.view.value?.cursors?.[idempotencyKey]),
+    cursor: valueOf(
+      job.class,
+      decryptResult(keyring, PURPOSES.cursor, view.value?.cursors?.[idempotencyKey] ?? {}),
+    ),
     checkpoint(value) {
       const storing = store(value);
       storing.catch(onStop);

@@ -5,17 +5,19 @@ import {
   UnknownJobException,
   UnserializableResultException,
 } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, redactor, type Verdict } from '../../queue/index.js';
 import { claimOf } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
+import { PURPOSES } from './encrypted-steps.js';
 import { failed, storedError, type StoredStep } from './stored-step.js';
 
 /** A child can end with these without having thrown. */
 const OWN_ERRORS = [JobCancelledException, UnknownJobException, UnserializableResultException];
 
 /** Adds the exact error to the status of a child that fails. Call it before tracking records the verdict. */
-export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict): void {
+export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict, keyring: Keyring): void {
   const { job, definition } = delivery;
   const claim = claimOf(delivery);
   if (verdict.action !== 'fail' || job.body.parent === undefined || claim === undefined) return;
@@ -26,7 +28,11 @@ export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict): vo
     errors.flatMap((error) => Object.values(error).map(String)),
     known,
   );
-  claim.extra = { ...claim.extra, exactError: { thrown, secrets } };
+  const exactError = {
+    thrown: keyring.encrypt(PURPOSES.childError, thrown),
+    secrets: keyring.encrypt(PURPOSES.childSecrets, secrets),
+  };
+  claim.extra = { ...claim.extra, exactError };
 }
 
 /** Returns what a step has thrown, if that has failed the child. The step may be one of a descendant. */
@@ -39,13 +45,15 @@ function originOf(error: unknown): Error[] {
 export function failedByChild(
   { name, message, exact }: NonNullable<ChildOutcome['error']>,
   parentSecrets: readonly string[],
+  keyring: Keyring,
 ): Partial<StoredStep> {
   const step = failed({ name, message }, parentSecrets);
   if (exact === undefined) {
     const Own = OWN_ERRORS.find((each) => each.name === name);
     return Own ? { ...step, thrown: { ...step.thrown, code: new Own('').code } } : step;
   }
-  const { thrown, secrets } = exact;
+  const thrown = keyring.decrypt(PURPOSES.childError, exact.thrown);
+  const secrets = keyring.decrypt(PURPOSES.childSecrets, exact.secrets);
   if (secrets.length === 0) return { ...step, thrown };
   return { ...step, thrown, isSensitive: true, value: { exactResult: secrets } };
 }

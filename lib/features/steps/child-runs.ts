@@ -1,6 +1,7 @@
 // A child in a worker. It has its claim before it looks at its ancestors, and they record a stop before they look at claims,
 // so one always sees the other.
 import { FailJobException, inKnownQueue, type JobBody, keepsFailedJobs } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
 import {
@@ -150,13 +151,14 @@ export async function outcomeOfChild(
   delivery: HeldDelivery,
   claim: Claim,
   own: Verdict | undefined,
+  keyring: Keyring,
 ): Promise<JobRecord | null> {
   const { job, definition, handling, hasSeenAbort } = delivery;
   const { value: record } = claim.view;
   if (!record?.isSuspended || job.body.steps || own?.action !== 'succeed' || !handling || hasSeenAbort)
     return record;
   return handling
-    .then((value) => storedResult(job.class, value, () => secretsOf(definition, job.args)))
+    .then((value) => storedResult(job.class, value, () => secretsOf(definition, job.args), keyring))
     .then(
       (result) => succeededUnaware(record, result),
       () => record,

@@ -6,6 +6,7 @@ import {
   POSITIVE_SECONDS,
   type StepType,
 } from '../../contract/index.js';
+import { decryptResult, openArguments, RESULT } from '../../encryption/index.js';
 import {
   BOOLEAN,
   type EntriesOf,
@@ -41,6 +42,7 @@ import {
 } from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
+import { decryptStep, PURPOSES } from './encrypted-steps.js';
 import { RetryGate } from './retry-gate.js';
 import { type Arrival, type Ending, Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
@@ -229,11 +231,12 @@ export class HandlerSteps extends JobSteps {
         const outcome = session.outcomes.get(id);
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
-        const { error, finishedAt, leftovers, result, exactResult } = outcome;
-        if (error) return { ...failedByChild(error, session.secrets()), finishedAt };
+        const { error, finishedAt, leftovers } = outcome;
+        if (error) return { ...failedByChild(error, session.secrets(), session.keyring), finishedAt };
+        const { result, exactResult } = decryptResult(session.keyring, RESULT, outcome);
         const hasSecrets = exactResult !== undefined && JSON.stringify(result).includes(REDACTED);
         const hidden = hasSecrets && ({ isSensitive: true, value: { result, exactResult } } as const);
-        return { ...succeeded(outcome), shown: undefined, ...hidden, finishedAt, leftovers };
+        return { ...succeeded({ result, exactResult }), shown: undefined, ...hidden, finishedAt, leftovers };
       });
     });
   }
@@ -285,9 +288,10 @@ export class HandlerSteps extends JobSteps {
 
   /** Only its own class tells a viewer which arguments of a child are secret. */
   #warnOfSecrets(child: JobDefinition, body: string): void {
-    const { secrets, parts } = this.#session;
+    const { secrets, parts, keyring } = this.#session;
     if (secrets().length === 0) return;
-    const shown = JSON.stringify(redactArguments(child, (JSON.parse(body) as JobBody).args));
+    const args = openArguments(keyring, (JSON.parse(body) as JobBody).args);
+    const shown = JSON.stringify(redactArguments(child, args));
     if (redactor(secrets())(shown) !== shown)
       parts.steps.tracker.connection.warnOnce(
         `Job ${child.name} gets a sensitive value of its parent, and shows it to viewers. Mark that argument as sensitive.`,
@@ -310,7 +314,8 @@ export class HandlerSteps extends JobSteps {
       throw invalid(`"${name}" is stored as a ${stored} step. Give the new step another name.`);
   }
 
-  #valueOf(step: StoredStep): unknown {
+  #valueOf(stored: StoredStep): unknown {
+    const step = decryptStep(this.#session.keyring, stored);
     if (step.state === 'failed') throw errorOfStep(step);
     return valueOf(this.#session.delivery.job.class, step.value);
   }
@@ -335,7 +340,7 @@ export class HandlerSteps extends JobSteps {
   }
 
   async #waitOn(waiting: StoredStep, check: () => Arrival | undefined): Promise<StoredStep> {
-    const { delivery, parts } = this.#session;
+    const { delivery, parts, keyring } = this.#session;
     const { telemetry } = parts.steps.tracker.connection;
     const step = await this.#session.store({ ...waiting, ...(await this.runner.wait(waiting, check)) });
     const waitedMs = Math.max(this.#session.now - step.startedAt, 0);
@@ -345,7 +350,11 @@ export class HandlerSteps extends JobSteps {
       attempt: 1,
       waitedMs,
     });
-    telemetry.endStep(span, delivery.job, step.state === 'failed' ? errorOfStep(step) : undefined);
+    telemetry.endStep(
+      span,
+      delivery.job,
+      step.state === 'failed' ? errorOfStep(decryptStep(keyring, step)) : undefined,
+    );
     return step;
   }
 
@@ -363,7 +372,8 @@ export class HandlerSteps extends JobSteps {
       .signalsIn(session.view.value)
       .find(({ id, name, at }) => signals.includes(name) && at < until && !this.#taken.has(id));
     if (signal === undefined) return undefined;
-    const { id, name, at, data } = signal;
+    const { id, name, at } = signal;
+    const data = decryptResult(session.keyring, PURPOSES.signal(name), signal.data);
     const job = session.delivery.job.class;
     this.#taken.add(id);
     try {

@@ -1,7 +1,8 @@
 // What a delivery does before its replay: it takes up an operator's retry, and starts the next round once all is undone.
-import { createHash } from 'node:crypto';
 import type { QueuedJob } from '../../contract/index.js';
+import { tryDecrypt } from '../../encryption/index.js';
 import { newId, type Verdict } from '../../queue/index.js';
+import { decryptCursors } from './encrypted-steps.js';
 import type { JournalEntry, Journal } from './journal.js';
 import {
   awaitsRetry,
@@ -187,11 +188,12 @@ export async function startRound(session: Session): Promise<Verdict | undefined>
 export async function attemptsBeforeProgress(session: Session): Promise<number> {
   const { attempts, body } = session.delivery.job;
   if (attempts === 1) return 0;
-  const { cursors, progress } = session.view.value ?? {};
+  const { keyring, view } = session;
+  const { progress } = view.value ?? {};
+  // The same cursor has another ciphertext after each write, which would look like progress.
+  const cursors = tryDecrypt(() => decryptCursors(keyring, view.value));
   const finished = [...session.journal.steps.values()].filter(({ state }) => state !== 'waiting').length;
-  const mark = createHash('sha256')
-    .update(JSON.stringify([body.steps?.wake, finished, cursors]))
-    .digest('base64url');
+  const mark = keyring.digest(JSON.stringify([body.steps?.wake, finished, cursors]));
   if (progress?.mark === mark) return progress.attempts;
   // The previous attempt has made the progress, so it still counts, and so does this one.
   await session.updateRun((run) => withProgress(run, mark, attempts - 2));

@@ -1,3 +1,4 @@
+import { isDecryptionError, tryDecrypt } from '../../encryption/index.js';
 import { atEndOfTick } from '../../internal/time.js';
 import { POLL_MS } from '../../state/index.js';
 import { Interruption, type Session } from './session.js';
@@ -201,10 +202,17 @@ export class Runner {
 
   /** Several waits may have ended while the job was parked. The one that ended first wins a race. */
   #resumeWaits(): boolean {
-    const over = [...this.#waits].flatMap((wait) => {
-      const arrival = wait.check();
-      return arrival === undefined ? [] : [{ wait, arrival }];
-    });
+    const over = tryDecrypt(() =>
+      [...this.#waits].flatMap((wait) => {
+        const arrival = wait.check();
+        return arrival === undefined ? [] : [{ wait, arrival }];
+      }),
+    );
+    // The wait whose signal or child cannot be decrypted may have won the race, so no other wait may end either.
+    if (isDecryptionError(over)) {
+      this.halt(over);
+      return false;
+    }
     for (const { wait, arrival } of over.sort((a, b) => a.arrival.finishedAt - b.arrival.finishedAt)) {
       this.#waits.delete(wait);
       this.#busy += 1;

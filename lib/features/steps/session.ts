@@ -5,6 +5,14 @@ import {
   StepsDeadlineException,
   type StoredResult,
 } from '../../contract/index.js';
+import {
+  type DecryptionError,
+  encryptResult,
+  isDecryptionError,
+  type Keyring,
+  tryDecrypt,
+  whyLocked,
+} from '../../encryption/index.js';
 import { Batcher } from '../../internal/batcher.js';
 import { addSecrets, type ReceivedSignal, secretsOf } from '../../jobs/index.js';
 import { displayed, type HeldDelivery, redactor } from '../../queue/index.js';
@@ -12,6 +20,14 @@ import type { RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
+import {
+  decryptCursors,
+  decryptFailure,
+  decryptStep,
+  encryptEntry,
+  PURPOSES,
+  withPlainShown,
+} from './encrypted-steps.js';
 import type { JournalEntry, Journal } from './journal.js';
 import {
   openSignals,
@@ -80,6 +96,10 @@ export class Session {
     for (const step of journal.steps.values()) if (step.isSensitive) this.#hide(step);
   }
 
+  get keyring(): Keyring {
+    return this.parts.steps.tracker.connection.keyring;
+  }
+
   /** An estimate of the store's time. */
   get now(): number {
     return this.#clock.now + Math.floor(performance.now() - this.#clock.at);
@@ -110,6 +130,17 @@ export class Session {
   readonly secrets = (): readonly string[] =>
     (this.#secrets ??= secretsOf(this.delivery.definition, this.delivery.job.args));
 
+  /** Returns why a replay could not decrypt what it needs. A signal or a child's outcome can come later, so its wait decrypts it. */
+  whyLocked(): DecryptionError | null {
+    const { keyring, journal, delivery, view } = this;
+    return tryDecrypt(() => {
+      for (const step of journal.steps.values()) decryptStep(keyring, step);
+      if (journal.failure !== null) decryptFailure(keyring, journal.failure);
+      decryptCursors(keyring, view.value);
+      return whyLocked(keyring, delivery.job.args);
+    });
+  }
+
   missedDeadline(): StepsDeadlineException | null {
     if (this.isUndoing || this.#clock.now < this.deadlineAt) return null;
     const { id, class: name, body } = this.delivery.job;
@@ -131,7 +162,11 @@ export class Session {
     const redact = redactor(this.secrets());
     for (const each of this.journal.steps.values()) {
       const error = each.error && { ...each.error, message: redact(each.error.message) };
-      Object.assign(each, { shown: displayed(each.shown, redact), error });
+      const plain = withPlainShown(this.keyring, each);
+      Object.assign(
+        each,
+        encryptEntry(this.keyring, { ...plain, shown: displayed(plain.shown, redact), error }),
+      );
     }
     this.#hasRedacted = true;
   }
@@ -176,8 +211,9 @@ export class Session {
     return this.journal.steps.get(keyOf(step)) as StoredStep;
   }
 
+  /** The entry is encrypted once, because a repeated write must have the same text. */
   append(entry: JournalEntry): Promise<void> {
-    return this.#writes.add(entry);
+    return this.#writes.add(encryptEntry(this.keyring, entry));
   }
 
   /** Reads the signals and the children again, and returns the store's time. */
@@ -193,7 +229,8 @@ export class Session {
   }
 
   /** A cursor is not in the journal, which would grow with each one. */
-  async storeCursor(key: string, cursor: StoredResult): Promise<void> {
+  async storeCursor(key: string, plain: StoredResult): Promise<void> {
+    const cursor = encryptResult(this.keyring, PURPOSES.cursor, plain);
     await this.updateRun((run) => {
       const cursors = { ...run.cursors, [key]: cursor };
       if (run.cursors?.[key] !== undefined) return withCursors(run, cursors);
@@ -290,7 +327,11 @@ export class Session {
   }
 
   /** Keeps the value of a sensitive step out of whatever the job shows. Of a child's result, that is the redacted part. */
-  #hide({ type, value }: StoredStep): void {
+  #hide(stored: StoredStep): void {
+    const step = tryDecrypt(() => decryptStep(this.keyring, stored));
+    // The handler will not run, so nothing can reveal the value.
+    if (isDecryptionError(step)) return;
+    const { type, value } = step;
     const { args, class: name } = this.delivery.job;
     const exact = valueOf(name, value);
     const secret = type === 'signal' ? (exact as ReceivedSignal | null)?.data : exact;

@@ -5,6 +5,7 @@
 // 3. `judge()` turns the end of the handler into a verdict. Tracking then records that verdict, and ends the claim.
 // 4. `conclude()` parks or ends the job. The claim has ended by then, so the next delivery never has to wait for it.
 import type { QueuedJob } from '../../contract/index.js';
+import { isDecryptionError } from '../../encryption/index.js';
 import {
   END_STATES,
   endsJob,
@@ -14,6 +15,7 @@ import {
   summaryOf,
   type Verdict,
 } from '../../queue/index.js';
+import { verdictOnLock } from '../../worker/hooks/encrypted-jobs.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   type Claim,
@@ -31,6 +33,7 @@ import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
 import { endJob } from './job-end.js';
 import type { Journal } from './journal.js';
+import { waitForKey } from './missing-key.js';
 import { replayAfterStop } from './replay-after-stop.js';
 import {
   attemptsBeforeProgress,
@@ -89,9 +92,10 @@ function hooksBeforeTracking(parts: SessionParts): Feature {
       if (state === undefined || state.verdict !== undefined) return undefined;
       state.claim = claimOf(delivery);
       if (state.session !== undefined) return judge(state.session, state, verdict);
-      keepErrorForParent(delivery, verdict);
-      state.verdict = verdict;
-      return undefined;
+      const waiting = waitForKey(parts, delivery, verdict);
+      state.verdict = waiting ?? verdict;
+      keepErrorForParent(delivery, state.verdict, parts.steps.tracker.connection.keyring);
+      return waiting;
     },
   };
 }
@@ -150,11 +154,14 @@ async function open(
   if (!state.isConverted && needsCopy(session)) await session.keepCopy();
   const waiting = session.isUndoing ? await waitForChildren(session, state) : undefined;
   const unpaid = waiting ? undefined : await startRound(session);
-  delivery.excusedAttempts = await attemptsBeforeProgress(session);
+  // A cancelled job that has nothing to undo needs none of its values.
+  const lock = claim.isForUndo && session.journal.undos.length === 0 ? null : session.whyLocked();
+  if (lock === null) delivery.excusedAttempts = await attemptsBeforeProgress(session);
 
   // An error before this line requeues the message, and the later stages then leave the job's records alone.
   state.session = session;
   if (waiting) return waiting;
+  if (lock !== null) return verdictOnLock(delivery, lock);
   const verdict = session.isUndoing
     ? verdictBeforeUndos(session, state, unpaid)
     : verdictBeforeReplay(session);
@@ -264,7 +271,7 @@ async function judge(session: Session, state: StepsDelivery, given: Verdict): Pr
   } catch (error) {
     verdict = await requeueAfter(session.parts, error);
   }
-  keepErrorForParent(session.delivery, verdict);
+  keepErrorForParent(session.delivery, verdict, session.keyring);
   session.isClosed = true;
   session.hasFailed = verdict.action === 'fail';
   state.verdict = verdict;
@@ -274,6 +281,8 @@ async function judge(session: Session, state: StepsDelivery, given: Verdict): Pr
 /** The status gets the error before the undos end, because a cancellation keeps the job from ever recording its failure. */
 function failing(session: Session, verdict: Verdict): Claim['extra'] {
   const { error } = verdict.action === 'fail' ? verdict : finalVerdict(session);
+  // The status has the true error from an earlier delivery.
+  if (isDecryptionError(error) && verdict.action !== 'fail') return { isFailing: true };
   return { isFailing: true, error: summaryOf(error, session.secrets()) };
 }
 
@@ -343,7 +352,7 @@ async function endDelivery(
     wasRedelivered: claim.predecessor !== undefined,
     ack,
     known: session?.latestRun,
-    status: await outcomeOfChild(delivery, claim, state.verdict),
+    status: await outcomeOfChild(delivery, claim, state.verdict, steps.tracker.connection.keyring),
     journal: session?.journal,
     outcomes: session?.outcomeRecords,
   });

@@ -6,9 +6,11 @@ import {
   type QueuedJob,
   type SignalOptions,
   type StepTimeline,
+  type StoredResult,
   UNIQUE_KEY,
   UnknownJobException,
 } from '../../contract/index.js';
+import { encryptResult, isEmpty, missingKey } from '../../encryption/index.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
 import { type Feature, hashUniqueKey, type JobEnd } from '../../queue/index.js';
@@ -29,6 +31,7 @@ import {
 import { withRetryRequest } from './child-outcome.js';
 import { Children } from './children.js';
 import { StepsClearing } from './clearing.js';
+import { PURPOSES } from './encrypted-steps.js';
 import { endJob } from './job-end.js';
 import { Parking } from './parking.js';
 import {
@@ -46,7 +49,8 @@ import { smallValue, STEP_NAME } from './stored-step.js';
 import { timelineOf } from './timeline.js';
 
 const MAX_SIGNALS = 100;
-const MAX_SIGNAL_BYTES = 4_096;
+/** A run record has room for that many signals of the first size, and ciphertext is a third larger. */
+const MAX_SIGNAL_BYTES = { plain: 4_096, encrypted: 3_000 };
 
 const SIGNAL_OPTIONS = strictOptions({ key: v.optional(UNIQUE_KEY) } satisfies EntriesOf<SignalOptions>);
 
@@ -80,13 +84,7 @@ export class Steps implements Feature, StepHooks {
   ): Promise<boolean> {
     parseArgument('signal(): name', STEP_NAME, name);
     const { key } = parseArgument('signal()', SIGNAL_OPTIONS, options);
-    const data = smallValue(given, MAX_SIGNAL_BYTES);
-    if (data === null) {
-      throw new InvalidQueueArgumentException(
-        `signal(): data must be at most ${MAX_SIGNAL_BYTES} bytes of JSON data, dates, bigints and buffers. Store ` +
-          'anything else elsewhere and send a reference.',
-      );
-    }
+    const plain = this.#signalData(given);
     const [{ value: status }, view] = await Promise.all([
       this.tracker.records.find(id).then((found) => filtered(found, filter)),
       this.parking.records.find(id),
@@ -103,6 +101,7 @@ export class Steps implements Feature, StepHooks {
     if (isFinished(status.state)) return false;
     const hash = key === undefined ? undefined : hashUniqueKey(key).slice(0, 20);
     const elsewhere = await this.#elsewhere(id, status);
+    const data = this.#encrypted(name, plain, status, elsewhere !== undefined);
     // The record after the change cannot tell this, because the signal itself may have let the job end by then.
     let hadEnded = false;
     const add = (seen: RunView): Run | undefined => {
@@ -127,6 +126,25 @@ export class Steps implements Feature, StepHooks {
     // The signal is stored, and a record that stays behind expires.
     await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => undefined);
     return !hadEnded;
+  }
+
+  #signalData(given: unknown): StoredResult {
+    const { isOn } = this.tracker.connection.keyring;
+    const maxBytes = isOn ? MAX_SIGNAL_BYTES.encrypted : MAX_SIGNAL_BYTES.plain;
+    const data = smallValue(given, maxBytes);
+    if (data !== null) return data;
+    throw new InvalidQueueArgumentException(
+      `signal(): data must be at most ${maxBytes} bytes of JSON data, dates, bigints and buffers. Store ` +
+        'anything else elsewhere and send a reference.',
+    );
+  }
+
+  /** A process without the job's key would store the data unencrypted, or with a key that the job's workers lack. */
+  #encrypted(name: string, data: StoredResult, { keyId }: JobRecord, isElsewhere: boolean): StoredResult {
+    const { keyring } = this.tracker.connection;
+    if (isEmpty(data) || (keyId === undefined && isElsewhere)) return data;
+    if (keyId !== undefined && !keyring.ids.includes(keyId)) throw missingKey(keyId);
+    return encryptResult(keyring, PURPOSES.signal(name), data);
   }
 
   /** A job that never parks leaves no record when it succeeds, so a signal at that moment creates one that nobody ends. */
@@ -154,7 +172,7 @@ export class Steps implements Feature, StepHooks {
       if (name === undefined || !filter(name)) return null;
     }
     const journal = await this.parking.readJournal(id);
-    return timelineOf(await records.read(id), journal, run);
+    return timelineOf(await records.read(id), journal, run, this.tracker.connection.keyring);
   }
 
   async beforeCancel(id: string, record: JobRecord): Promise<void> {

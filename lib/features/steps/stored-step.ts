@@ -9,6 +9,7 @@ import {
   UnserializableResultException,
   type WireValue,
 } from '../../contract/index.js';
+import type { Ciphertext } from '../../encryption/index.js';
 import { must, type Schema } from '../../internal/options.js';
 import { isPlainObject } from '../../jobs/arguments/wire-value.js';
 import { REDACTED } from '../../jobs/index.js';
@@ -32,13 +33,15 @@ export interface ShownStep {
   readonly signals?: readonly string[] | undefined;
   readonly child?: string | undefined;
   readonly shown?: WireValue | undefined;
+  /** With a key, this holds the shown value, and `shown` is `[encrypted]`. */
+  readonly encryptedShown?: Ciphertext | undefined;
   readonly error?: { readonly name: string; readonly message: string } | undefined;
 }
 
-/** A step in the journal. `value` and `thrown` are not redacted. */
+/** A step in the journal. `value` and `thrown` are not redacted. With a key, they are encrypted. */
 export interface StoredStep extends ShownStep {
   readonly value?: StoredResult | undefined;
-  readonly thrown?: StoredError | undefined;
+  readonly thrown?: StoredError | Ciphertext | undefined;
   readonly hasUndo?: true | undefined;
   /** The step has an undo and may have taken effect, but no value is stored. */
   readonly isUncertain?: true | undefined;
@@ -55,12 +58,15 @@ export interface StoredStep extends ShownStep {
   readonly after?: number | undefined;
 }
 
+/** A step after decryption. */
+export type PlainStep = StoredStep & { readonly thrown?: StoredError | undefined };
+
 export type StoredError = Readonly<Record<string, WireValue>>;
 
 /** Why a job fails. It is stored before the first undo. */
 export interface Failure {
   readonly cause: FailureCause;
-  readonly thrown: StoredError;
+  readonly thrown: StoredError | Ciphertext;
   /** The step whose failure has caused it. */
   readonly step: string | undefined;
   /** The job starts afresh after its undos. */
@@ -68,7 +74,7 @@ export interface Failure {
 }
 
 /** The fields of a step whose value is sensitive. */
-export const HIDDEN = { isSensitive: true, shown: REDACTED } as const;
+export const HIDDEN = { isSensitive: true, shown: REDACTED, encryptedShown: undefined } as const;
 
 export const STEP_NAME: Schema<string> = must(
   'a string of 1 to 100 bytes without control characters',
@@ -152,7 +158,7 @@ function errorFrom({ cause, ...fields }: StoredError = {}): Error {
   );
 }
 
-export function errorOfStep({ name, thrown }: StoredStep): StepFailedException {
+export function errorOfStep({ name, thrown }: PlainStep): StepFailedException {
   const error = new StepFailedException(name, errorFrom(thrown));
   // Its own frames are those of this package.
   if (error.cause.stack) error.stack += `\nCaused by: ${error.cause.stack}`;
@@ -175,7 +181,7 @@ export function failureFrom(error: unknown, cause: FailureCause, secrets: readon
 }
 
 /** Rebuilds the error of a job after its undos. Only the errors of this feature keep their class. */
-export function errorOfFailure({ thrown }: Failure, step: StoredStep | undefined): Error {
+export function errorOfFailure(thrown: StoredError, step: PlainStep | undefined): Error {
   if (step !== undefined && thrown['name'] === StepFailedException.name) return errorOfStep(step);
   const Class =
     [InvalidStepException, StepsDeadlineException].find(({ name }) => name === thrown['name']) ?? Error;

@@ -1,6 +1,8 @@
 import type { StepStatus, StepTimeline } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import { formatWhen } from '../../internal/format.js';
 import { claimLeftMs, isFinished, isUndoing, type StatusView } from '../tracking/index.js';
+import { withPlainShown } from './encrypted-steps.js';
 import type { Journal } from './journal.js';
 import type { Run } from './run-record.js';
 import { keyOf, type ShownStep } from './stored-step.js';
@@ -10,7 +12,21 @@ const MAX_KEPT_BYTES = 160 * 1_024;
 
 export function shownOf(step: ShownStep): ShownStep {
   const { name, type, state, startedAt, finishedAt, attempts, until, signals, child, shown, error } = step;
-  return { name, type, state, startedAt, finishedAt, attempts, until, signals, child, shown, error };
+  const { encryptedShown } = step;
+  return {
+    name,
+    type,
+    state,
+    startedAt,
+    finishedAt,
+    attempts,
+    until,
+    signals,
+    child,
+    shown,
+    encryptedShown,
+    error,
+  };
 }
 
 /** What the status keeps when the journal is deleted. A long timeline loses its values, and then its first steps. */
@@ -18,7 +34,7 @@ export function keptTimeline(journal: Journal): ShownStep[] {
   let steps = [...journal.steps.values()].map(shownOf);
   const fits = (): boolean => Buffer.byteLength(JSON.stringify(steps)) <= MAX_KEPT_BYTES;
   if (fits()) return steps;
-  steps = steps.map((step) => ({ ...step, shown: undefined }));
+  steps = steps.map((step) => ({ ...step, shown: undefined, encryptedShown: undefined }));
   while (!fits()) steps = steps.slice(Math.ceil(steps.length / 10));
   return steps;
 }
@@ -40,13 +56,18 @@ export function stepStatusOf(step: ShownStep, isAbandoned = false): StepStatus {
   };
 }
 
-export function timelineOf(status: StatusView, journal: Journal, run: Run | null): StepTimeline {
+export function timelineOf(
+  status: StatusView,
+  journal: Journal,
+  run: Run | null,
+  keyring: Keyring,
+): StepTimeline {
   const { value: record } = status;
   const hasStopped = run?.state === 'failed';
   const hasEnded = record === null || (isFinished(record.state) && !isUndoing(record));
   const isEnding = isUndoing(record) || (journal.failure !== null && !hasStopped);
   const steps = latestSteps(status, journal, isEnding).map((step) =>
-    stepStatusOf(step, hasEnded || (isEnding && step.type !== 'undo')),
+    stepStatusOf(withPlainShown(keyring, step), hasEnded || (isEnding && step.type !== 'undo')),
   );
   const owed = hasStopped ? journal.owed : journal.stuck;
   const mayWait = run?.state === 'parked' || claimLeftMs(status) > 0;

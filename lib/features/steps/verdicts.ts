@@ -6,9 +6,12 @@ import {
   LeaseLostException,
   StepFailedException,
 } from '../../contract/index.js';
+import { tryDecrypt } from '../../encryption/index.js';
 import { DeliveryData, type Verdict } from '../../queue/index.js';
 import { type Claim, isUndoing } from '../tracking/index.js';
+import { decryptFailure, decryptStep } from './encrypted-steps.js';
 import type { Journal } from './journal.js';
+import { waitForKey } from './missing-key.js';
 import type { RunView, Waits } from './run-record.js';
 import type { Ending } from './runner.js';
 import { Interruption, type Session, type SessionParts } from './session.js';
@@ -57,6 +60,8 @@ export async function decide(session: Session, state: StepsDelivery, given: Verd
   const { ending } = state;
   await session.storeRedactions();
   if (ending?.how !== 'returned' && session.journal.mayHideGap) await session.restorePages();
+  const waiting = waitForKey(session.parts, session.delivery, given, session);
+  if (waiting !== undefined) return waiting;
   if (ending?.how === 'halted' && !(ending.error instanceof Interruption))
     return afterFailure(session, state, { action: 'fail', error: ending.error, cause: 'fatal' });
   // The step has used its attempts, and a replay would only throw its error again.
@@ -185,17 +190,18 @@ export function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdic
 export function finalVerdict({
   journal: { failure, steps },
   delivery: { job },
+  keyring,
 }: Session): Extract<Verdict, { action: 'discard' | 'fail' }> {
   if (failure === null)
     return {
       action: 'discard',
       error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
     };
-  return {
-    action: 'fail',
-    cause: failure.cause,
-    error: errorOfFailure(failure, steps.get(failure.step ?? '')),
-  };
+  const step = steps.get(failure.step ?? '');
+  const error = tryDecrypt(() =>
+    errorOfFailure(decryptFailure(keyring, failure), step && decryptStep(keyring, step)),
+  );
+  return { action: 'fail', cause: failure.cause, error };
 }
 
 function waitFor(session: Session, state: StepsDelivery, waiting: readonly StoredStep[]): Verdict {

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
-import { type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
+import { ENCRYPTED, type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
+import { isLocked, type Keyring, openArguments } from '../../encryption/index.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import { displayed, MAX_LOG_LINES, redactor, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
@@ -50,14 +51,14 @@ export interface JobDetails<Result = unknown> extends JobStatus<Result> {
   readonly attemptHistory: readonly JobAttempt[];
   /** The last 20 starts, and how each has ended. `details()` always sets it. */
   readonly startHistory?: JobStartHistory;
-  /** The stored arguments of a finished job with `track: { args: true }`, or null. They are not redacted. */
+  /** The stored arguments of a finished job with `track: { args: true }`, or null. They are not redacted. Without their key, encrypted ones are `[encrypted]`. */
   readonly args: WireObject | null;
   /** Like `group`, it is redacted. It is empty if the job's metadata has more than 4 KiB. */
   readonly metadata: Readonly<Record<string, string>>;
   readonly group: string | null;
 }
 
-export function detailsOf<Result>(id: string, view: StatusView): JobDetails<Result> | null {
+export function detailsOf<Result>(id: string, view: StatusView, keyring: Keyring): JobDetails<Result> | null {
   const { value: record } = view;
   const status = statusOf<Result>(id, view);
   if (record === null || status === null) return null;
@@ -79,7 +80,7 @@ export function detailsOf<Result>(id: string, view: StatusView): JobDetails<Resu
       error: each.error ?? null,
     })),
     startHistory: startHistoryOf(record, view),
-    args,
+    args: args && openArguments(keyring, args),
     metadata,
     group,
   };
@@ -96,11 +97,11 @@ const NOTES = { kind: 'bullmq-notes', schema: v.object({}), storage: () => null 
 
 /** Like `detailsOf()`, with a log that is stored outside the status. */
 export async function readDetails<Result>(
-  { client }: Records<JobRecord>,
+  { client, keyring }: Records<JobRecord> & { readonly keyring: Keyring },
   id: string,
   view: StatusView,
 ): Promise<JobDetails<Result> | null> {
-  const details = detailsOf<Result>(id, view);
+  const details = detailsOf<Result>(id, view, keyring);
   if (details?.metadata['bullmq'] === undefined) return details;
   const { logs = [], logged = [] } =
     (await new Records<NotedLog>(() => client, NOTES).read(`${details.queue}:${id}`)).value ?? {};
@@ -133,10 +134,11 @@ export function withoutSecrets(
 ): JobRecord {
   const { group, metadata } = record;
   if ((group ?? metadata) === undefined || !definition || !hasSensitiveArgs(definition)) return record;
-  const redact = redactor(secretsOf(definition, args()));
+  const opened = args();
+  const redact = redactor(secretsOf(definition, opened));
   return {
     ...record,
-    group: group && redact(group),
+    group: group && (isLocked(opened) ? ENCRYPTED : redact(group)),
     metadata: displayed(metadata, redact) as JobRecord['metadata'],
   };
 }

@@ -8,6 +8,7 @@ import type {
   WireObject,
   WireValue,
 } from '../../contract/index.js';
+import { type Ciphertext, keyIdOfArguments } from '../../encryption/index.js';
 import { isAhead, type RecordView } from '../../state/index.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
@@ -90,6 +91,8 @@ export interface JobRecord
   readonly uniqueKey?: string | undefined;
   /** The deadline of a job with durable steps. The record must outlive that. */
   readonly stepsSeconds?: number | undefined;
+  /** The id of the encryption key with which a job with steps was pushed. Whoever sends data in a signal needs that key. */
+  readonly keyId?: string | undefined;
   /** The steps of a job that has succeeded, or that was cancelled and has undone them. */
   readonly timeline?: readonly object[] | undefined;
   readonly runningSteps?: readonly object[] | undefined;
@@ -99,7 +102,9 @@ export interface JobRecord
   readonly isSuspended?: true | undefined;
   readonly leftovers?: Leftovers | undefined;
   /** What a failed child threw, for its parent's handler, and the secrets in it. It must never be displayed. */
-  readonly exactError?: { readonly thrown: WireObject; readonly secrets: readonly string[] } | undefined;
+  readonly exactError?:
+    | { readonly thrown: WireObject | Ciphertext; readonly secrets: readonly string[] | Ciphertext }
+    | undefined;
   /** The time of the push with which the parent has resumed the job. */
   readonly resumedAt?: number | undefined;
   /** The stored name of the job's connection. Only a job with steps or a parent has it, because `move` can take any other to a new connection. */
@@ -113,7 +118,7 @@ export interface JobRecord
   readonly starts?: StoredStarts | undefined;
   readonly log?: StoredLog | undefined;
   readonly metadata?: JobBody['metadata'] | undefined;
-  /** They are exact, and are written when the job ends. */
+  /** They are as in the job's body, and are written when the job ends. */
   readonly args?: WireObject | undefined;
 }
 
@@ -233,7 +238,7 @@ export function waitingRecord(
     JobBody,
     'class' | 'pushedAt' | 'track' | 'debounce' | 'key' | 'group' | 'batch' | 'schedule' | 'steps' | 'parent'
   > &
-    Pick<JobRecord, 'metadata'>,
+    Pick<JobRecord, 'metadata' | 'args'>,
   queue: string,
   delaySeconds = 0,
 ): JobRecord {
@@ -258,6 +263,7 @@ export function waitingRecord(
     uniqueKey: job.key,
     isTemporary: job.track?.isTemporary,
     stepsSeconds: job.steps?.deadlineSeconds,
+    keyId: job.steps && job.args && keyIdOfArguments(job.args),
     parent: job.parent?.id,
     group: job.group,
     batch: job.batch,

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import type { FeatureSettings, JobBody } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { Records, type Storage } from '../../state/index.js';
 import {
@@ -30,6 +31,8 @@ export class JobRecords extends Records<JobRecord> {
     storage: () => ({ expires: keptFor(UNFINISHED_SECONDS) }),
   });
 
+  /** Decrypts the arguments and the result in a record. */
+  readonly keyring: Keyring;
   readonly #history: FeatureSettings['history'];
   readonly #connection: string;
   /** A broker cannot list its jobs. Elsewhere a second list would only slow each write down. */
@@ -52,6 +55,7 @@ export class JobRecords extends Records<JobRecord> {
           : { connection: connection.storedName, ...record },
     });
     this.#listsUnfinished = !connection.backend.capabilities.browse;
+    this.keyring = connection.keyring;
     this.#history = connection.settings.history;
     this.#connection = connection.storedName;
   }

@@ -60,8 +60,8 @@ export class TrackedJob<Result = unknown> {
    * secrets. It keeps waiting through retries and through an outage of the state store. If the signal aborts, it rejects
    * with the signal's reason.
    *
-   * @throws JobFailedException, JobCancelledException, UnknownJobException, ResultTimeoutException or
-   *   UnserializableResultException
+   * @throws JobFailedException, JobCancelledException, UnknownJobException, ResultTimeoutException,
+   *   UnserializableResultException, MissingEncryptionKeyException or DecryptionFailedException
    */
   async result(options: ResultOptions = {}): Promise<Result> {
     const view = await this.#records.poll.result(this.id, 'result()', options, (each) =>
@@ -75,7 +75,7 @@ export class TrackedJob<Result = unknown> {
       throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
     if (error !== null) throw new UnserializableResultException(error.message);
     // Other callers in this process have the same view.
-    return exactResultOf(name, structuredClone(view.value as JobRecord)) as Result;
+    return exactResultOf(name, structuredClone(view.value as JobRecord), this.#records.keyring) as Result;
   }
 
   /**
@@ -102,7 +102,8 @@ export class TrackedJob<Result = unknown> {
    * Sends a signal with up to 4 KiB of data to a job with steps. It is kept until a `steps.waitFor()` takes it. Returns false
    * if the job has finished.
    *
-   * @throws UnknownJobException, or InvalidQueueArgumentException if the job has no steps or has 100 unread signals
+   * @throws UnknownJobException, or InvalidQueueArgumentException if the job has no steps or has 100 unread signals, or
+   *   MissingEncryptionKeyException if there is data and this process lacks the key with which the job was pushed
    */
   signal(name: string, data?: unknown, options: SignalOptions = {}): Promise<boolean> {
     return this.#tracker.steps.signal(this.id, name, data, options, this.#filter);

@@ -303,7 +303,7 @@ export class TrackedRuns implements Feature {
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
     if (verdict.action === 'succeed') {
       try {
-        const result = storedResult(job.class, returned, secrets);
+        const result = storedResult(job.class, returned, secrets, this.#connection.keyring);
         const args = this.#argsOf(job.body, result);
         return (running, now) => succeeded(running, result, args, now);
       } catch (error) {

@@ -7,6 +7,7 @@ import {
   type StateWrite,
   type StoreOutcome,
 } from '../../contract/index.js';
+import { openArguments } from '../../encryption/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
@@ -130,7 +131,8 @@ export class Tracker implements WorkerFeature, PushTarget {
 
   /** If this process lacks the job's class, the first delivery redacts the record. */
   redacted(record: JobRecord, { args }: JobBody): JobRecord {
-    return withoutSecrets(record, this.connection.registry?.().find(record.name), () => args);
+    const { registry, keyring } = this.connection;
+    return withoutSecrets(record, registry?.().find(record.name), () => openArguments(keyring, args));
   }
 
   /** The completion that stores new tracked jobs, and leaves `value`. A job with a unique key must have taken that first. */
@@ -227,7 +229,7 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
   const byJob: NewRecord[][] = [];
   let [delaySeconds, pushedAt] = [0, ''];
   for (const push of pushes) {
-    const { id, definition, queue, track, group, metadata } = push;
+    const { id, definition, queue, track, group, metadata, target } = push;
     if (id === jobs[byJob.length]?.id) {
       byJob.push([]);
       [delaySeconds, pushedAt] = [0, push.pushedAt];
@@ -236,11 +238,22 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
     delaySeconds += push.delaySeconds;
     if (track === undefined) continue;
     const { name, steps } = definition;
-    const body = { class: name, pushedAt, track, group, metadata, key: push.uniqueKey ?? undefined, steps };
-    const args = (): JobBody['args'] => argsOfLink(jobs[byJob.length - 1] as NewJob, id);
-    byJob
-      .at(-1)
-      ?.push({ id, record: withoutSecrets(waitingRecord(body, queue, delaySeconds), definition, args) });
+    const storedArgs = (): JobBody['args'] => argsOfLink(jobs[byJob.length - 1] as NewJob, id);
+    const args = steps && target.keyring.isOn ? storedArgs() : undefined;
+    const body = {
+      class: name,
+      pushedAt,
+      track,
+      group,
+      metadata,
+      key: push.uniqueKey ?? undefined,
+      steps,
+      args,
+    };
+    const record = withoutSecrets(waitingRecord(body, queue, delaySeconds), definition, () =>
+      openArguments(target.keyring, storedArgs()),
+    );
+    byJob.at(-1)?.push({ id, record });
     delaySeconds += steps?.deadlineSeconds ?? 0;
   }
   return byJob;

@@ -94,7 +94,7 @@ export function Arg<const A extends ArgDeclaration | BigIntConstructor | AnyClas
 
 /**
  * Marks a constructor argument as a secret. Logs, events and the dashboard show `[redacted]` instead, and errors reveal
- * nothing about its content. The stored value is not encrypted.
+ * nothing about its content. The stored value is encrypted if the connection has the option `encryption`.
  *
  * @throws JobDeclarationException if it is not on a constructor parameter
  * @publicApi

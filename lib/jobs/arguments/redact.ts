@@ -1,4 +1,4 @@
-import { MAX_BODY_BYTES, type WireObject, type WireValue } from '../../contract/index.js';
+import { ENCRYPTED, MAX_BODY_BYTES, type WireObject, type WireValue } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { bufferCodec } from './built-in-codecs.js';
@@ -27,11 +27,12 @@ export function redactArguments(definition: JobDefinition | null, args: WireObje
 function redact(plans: readonly ArgumentPlan[], args: WireObject): Record<string, unknown> {
   const show = (name: string): unknown => {
     const plan = plans.find(({ property }) => property === name);
-    if (plan === undefined || plan.sensitive) return REDACTED;
+    if (plan === undefined) return REDACTED;
+    if (plan.sensitive) return hidden(args[name]);
     const value = withinOutput(plan, args[name] as WireValue);
     if (plan.sensitiveFields !== undefined) return redactFields(copyWireValue(value), plan.sensitiveFields);
     if (plan.parts === undefined || value === null) return copyWireValue(value);
-    return isWireObject(value) ? redact(plan.parts, value) : REDACTED;
+    return isWireObject(value) ? redact(plan.parts, value) : hidden(value);
   };
   return Object.fromEntries(Object.keys(args).map((name) => [name, show(name)]));
 }
@@ -44,15 +45,21 @@ function withinOutput({ codec, sensitiveFields }: ArgumentPlan, value: WireValue
     const common = commonPart(input.decode(value, []), codec.decode(value, []), sensitiveFields);
     return input.encode(common, new SizeBudget(MAX_BODY_BYTES), []);
   } catch {
-    return REDACTED;
+    // The schema may only have rejected the placeholder of an encrypted field.
+    return isWireObject(value) && Object.values(value).includes(ENCRYPTED) ? ENCRYPTED : hidden(value);
   }
+}
+
+/** A value that this process could not decrypt keeps its placeholder, which tells the viewer that a key is missing. */
+function hidden(value: unknown): string {
+  return value === ENCRYPTED ? ENCRYPTED : REDACTED;
 }
 
 /** Returns an object without the values of `fields`. Any other value is hidden entirely, because its shape is unexpected. */
 export function redactFields(value: unknown, fields: readonly string[]): unknown {
-  if (!isPlainObject(value)) return REDACTED;
+  if (!isPlainObject(value)) return hidden(value);
   const show = (key: string, field: unknown): unknown =>
-    fields.includes(key) ? REDACTED : TAG.test(key) ? redactFields(field, fields) : field;
+    fields.includes(key) ? hidden(field) : TAG.test(key) ? redactFields(field, fields) : field;
   return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, show(key, field)]));
 }
 
@@ -141,7 +148,7 @@ function stringsIn(values: readonly unknown[]): readonly string[] {
   const texts = new Set<string>();
   const parts = values.some((value) => typeof value === 'object') ? partsOf(values) : values;
   for (const part of parts) for (const text of textsOf(part)) texts.add(text);
-  return [...texts].filter(({ length }) => length >= MIN_SECRET_LENGTH);
+  return [...texts].filter((text) => text.length >= MIN_SECRET_LENGTH && text !== ENCRYPTED);
 }
 
 function textsOf(value: unknown): string[] {

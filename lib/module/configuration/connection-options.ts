@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { FEATURE_OPTIONS, LIMITS, NAME_PATTERN } from '../../contract/index.js';
-import { must } from '../../internal/options.js';
+import { ENCRYPTION_KEYS } from '../../encryption/option.js';
+import { must, type Schema } from '../../internal/options.js';
 import { choiceOf, COUNT, listOf, matching, type OptionTable, SECONDS, TRUE_OR_FALSE } from './option.js';
 
 /** The SQL databases, each with its other usual names. */
@@ -114,6 +115,16 @@ export const CONNECTION_OPTIONS = {
     variable: 'QUEUE_<NAME>_UNIQUE_KEY_EXPIRY_SECONDS',
     summary: 'After how many seconds a ready job on RabbitMQ or SQS loses its unique key.',
     defaultText: '86400',
+  },
+  encryptionKeys: {
+    parse: (text: string) => (text.trim().toLowerCase() === 'false' ? false : text.split(',')),
+    schema: v.lazy((input) => (input === false ? v.literal(false) : ENCRYPTION_KEYS)) as Schema<
+      readonly string[] | false
+    >,
+    variable: 'QUEUE_<NAME>_ENCRYPTION_KEYS',
+    summary:
+      'Comma-separated keys that encrypt sensitive values. The first encrypts, and all decrypt. `false` turns encryption off.',
+    defaultText: "the default connection's, or false",
   },
   limits: {
     parse: parseJson,

@@ -131,19 +131,19 @@ export class ObservedWorker {
   /** Runs the next job of a queue, or returns null if there is none. */
   async next(queue: string): Promise<JobOutcome | null> {
     if (!(await this.#worker.processNext(POLL_SECONDS, [queue]))) return null;
-    const { name, hasStateStore } = this.connection;
+    const { name, hasStateStore, keyring } = this.connection;
     const outcome = this.#watch.outcome(name);
     const view =
       this.#watch.wasTracked && hasStateStore
         ? await this.connection.feature(Tracker).records.read(outcome.id)
         : null;
     const status = view && statusOf(outcome.id, view);
-    const log = view?.value?.log && detailsOf(outcome.id, view)?.log;
+    const log = view?.value?.log && detailsOf(outcome.id, view, keyring)?.log;
     return status
       ? {
           ...outcome,
           ...(log && { log }),
-          status: { ...status, result: exactResultOf(status.name, view?.value ?? {}) },
+          status: { ...status, result: exactResultOf(status.name, view?.value ?? {}, keyring) },
         }
       : outcome;
   }

@@ -24,9 +24,10 @@ import {
   type StateStoreBackend,
   type StoreOutcome,
 } from '../../contract/index.js';
+import { type Keyring, withOpenedArguments } from '../../encryption/index.js';
 import { Tracker } from '../../features/tracking/index.js';
 import { integer, must } from '../../internal/options.js';
-import { type JobDefinition, type PushableJob, rebuildJob } from '../../jobs/index.js';
+import type { JobDefinition, PushableJob } from '../../jobs/index.js';
 import { createConnection } from '../../module/features.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import {
@@ -35,6 +36,7 @@ import {
   parsePushOptions,
   type PushOptions,
 } from '../../queue/index.js';
+import { rebuild } from '../../worker/delivery/verdict.js';
 import {
   applicationOf,
   type ApplicationUnderTest,
@@ -104,7 +106,7 @@ export async function runJob(
   const connection = createConnection(application.connectionOptions(served.name, delivery));
   connection.useStateStore(connection);
   await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
-  assertRebuilds(delivery, definition);
+  assertRebuilds(delivery, definition, connection.keyring);
   delivery.nowMs += waitedSeconds * 1_000;
   // Without this, a tracked job's attempts would be counted by its new record, and not by the option `attempts`.
   if (await connection.feature(Tracker).status(delivery.job?.id ?? ''))
@@ -127,11 +129,15 @@ function assertListed({ jobs }: QueueApplication, { name, target }: JobDefinitio
 }
 
 /** A worker would wait for a deploy, which never comes in a test. Fail early instead. */
-function assertRebuilds({ job, leaseSeconds }: OneDelivery, definition: JobDefinition): void {
+function assertRebuilds(
+  { job, leaseSeconds }: OneDelivery,
+  definition: JobDefinition,
+  keyring: Keyring,
+): void {
   if (job === null) return;
   const { queue, header, body } = job;
   const decoded = decodeItem({ queue, receipt: null, header: { ...header }, body, leaseSeconds });
-  if (decoded.kind === 'job') rebuildJob(definition, decoded.job.body);
+  if (decoded.kind === 'job') rebuild(definition, withOpenedArguments(keyring, decoded.job));
 }
 
 function scheduled(job: NewJob, { name, scheduledAt }: NonNullable<RunJobOptions['schedule']>): NewJob {

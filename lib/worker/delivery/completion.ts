@@ -42,7 +42,6 @@ interface Completed extends HeldDelivery {
   readonly isForcedToStop: boolean;
   isCompleted: boolean;
   handling: Promise<unknown> | null;
-  verdictOn(error: unknown): Verdict | Promise<Verdict>;
 }
 
 interface Context {
@@ -85,7 +84,8 @@ export class Completion {
     const backend = this.#backend();
     signal.throwIfAborted();
     if (state !== 'running') throw new StaleJobHandleException('ack', job.queue, job.id);
-    const result = storedResult(job.class, options.result, () => secretsOf(definition, job.args));
+    const secrets = () => secretsOf(definition, job.args);
+    const result = storedResult(job.class, options.result, secrets, this.#context.connection.keyring);
     const body = this.#markedBody(result);
     this.#callsInFlight += 1;
     try {

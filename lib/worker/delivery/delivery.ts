@@ -435,8 +435,7 @@ export class Delivery implements HeldDelivery {
     const { job } = this;
     if (attempts === job.attempts) return;
     const header = { ...job.header, attempts: attempts - 1 };
-    const { queue, handle, body, leaseSeconds, lost } = job;
-    this.job = new QueuedJob({ queue, handle, header, body, leaseSeconds, lost: lost ?? undefined });
+    this.job = new QueuedJob({ ...job, header, lost: job.lost ?? undefined, crashes: undefined });
   }
 
   abort(reason: Error): void {

@@ -5,6 +5,7 @@ import {
   type FailureCause,
   JobReconstructionException,
   MAX_DELAY_SECONDS,
+  MissingEncryptionKeyException,
   type QueuedJob,
 } from '../../contract/index.js';
 import { setDeadline } from '../../internal/deadline.js';
@@ -97,10 +98,9 @@ export function verdictOnError(
 }
 
 /** The middleware of another application may reject a job of an unknown class in any way. That says nothing about the job. */
-function whyNotRebuilt(
-  { job, definition, instance }: HeldDelivery,
-  error: unknown,
-): JobReconstructionException | null {
+function whyNotRebuilt({ job, definition, instance }: HeldDelivery, error: unknown): Error | null {
+  // A handler that reads the result of another job can find that a key is missing.
+  if (error instanceof MissingEncryptionKeyException) return error;
   if (instance === null && error instanceof JobReconstructionException) return error;
   return definition === null ? unknownClass(job) : null;
 }
@@ -202,7 +202,8 @@ export function checkedDelay(seconds: unknown, longestSeconds: number, source: s
 /** Creates the instance of a job. The `JobReconstructionException` that it may throw is what postpones a job. */
 export function rebuild(definition: JobDefinition | null, job: QueuedJob): object {
   if (definition === null) throw unknownClass(job);
-  return rebuildJob(definition, job.body);
+  const { args, body } = job;
+  return rebuildJob(definition, args === body.args ? body : { args, undefinedArgs: body.undefinedArgs });
 }
 
 function unknownClass(job: QueuedJob): JobReconstructionException {

@@ -1,5 +1,7 @@
-import { type JobDefinition, rebuildJob, secretsOf } from '../../jobs/index.js';
+import { isLocked } from '../../encryption/index.js';
+import { type JobDefinition, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery } from '../../queue/index.js';
+import { rebuild } from '../delivery/verdict.js';
 import type { WorkerLog } from '../report/log.js';
 
 /** Calls a job's `@OnJobFailed()` method after a permanent failure. An error of that method is only logged. */
@@ -25,8 +27,9 @@ export function failedJobHook(log: WorkerLog): Feature {
 
 /** A job can fail before it was rebuilt, as at the crash limit. If it cannot be rebuilt, there is no method to call. */
 function instanceOf({ instance, job }: HeldDelivery, definition: JobDefinition): object | null {
+  if (isLocked(job.args)) return null;
   try {
-    return instance ?? rebuildJob(definition, job.body);
+    return instance ?? rebuild(definition, job);
   } catch {
     return null;
   }

@@ -6,6 +6,7 @@ import { skipCompleted } from '../delivery/completion.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { Slots } from '../fetch/slots.js';
 import type { WorkerContext, WorkerDependencies, WorkerFeature } from '../options.js';
+import { encryptedJobs } from './encrypted-jobs.js';
 import { failedJobHook } from './failed-job-hook.js';
 import { pausedQueues } from './paused-queues.js';
 import { runTimers } from './run-timers.js';
@@ -31,6 +32,7 @@ export function workerFeatures(
     ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
     ...features,
     skipCompleted(log),
+    encryptedJobs(connection),
     crashLimit(options.crashAllowance, backend.capabilities, log),
     alone,
     chunks,

@@ -122,7 +122,7 @@ export class IsolatedRun {
   #send(child: Child, carrier: RunRequest['carrier']): Promise<RunOutcome | Exit> {
     const delivery = this.#delivery;
     const { connection, maxAttempts, timeLimit } = delivery;
-    const { queue, header, body, leaseSeconds } = delivery.job;
+    const { queue, header, body, args, leaseSeconds } = delivery.job;
     // The confirmation is a third of an empty job's messages, so it is left out where little depends on it.
     const confirmsStart = timeLimit !== null || performance.now() - child.idleSince > JUST_ENDED_MS;
     const cancelDeadline = confirmsStart ? setDeadline(START_MS, () => void child.kill()) : undefined;
@@ -141,7 +141,8 @@ export class IsolatedRun {
       worker,
       queue,
       header,
-      body,
+      // The child stores nothing of this body, so it gets the decrypted arguments.
+      body: args === body.args ? body : { ...body, args },
       leaseSeconds,
       maxAttempts,
       maxMemoryMb,

@@ -4,6 +4,7 @@ import type {
   JobSpan,
   MalformedJobSettledException,
 } from '../../contract/index.js';
+import type { Keyring } from '../../encryption/index.js';
 import {
   type AnyJobEvent,
   JobDeferred,
@@ -61,12 +62,14 @@ export class Reporter {
   readonly #listeners = new Map<unknown, JobEventListener[]>();
   readonly #scopes: DeliveryScopes;
   readonly #connection: string;
+  readonly #keyring: Keyring;
   readonly #worker: string;
   readonly #log: WorkerLog;
 
   constructor({ listeners, scopes, connection }: WorkerDependencies, worker: string, log: WorkerLog) {
     this.#scopes = scopes;
     this.#connection = connection.name;
+    this.#keyring = connection.keyring;
     this.#worker = worker;
     this.#log = log;
     for (const event of listeners.flatMap(({ events }) => events)) {
@@ -150,7 +153,11 @@ export class Reporter {
     if (!this.#listeners.has(JobSucceeded)) return undefined;
     const emit = (returned?: unknown): Promise<void> | undefined =>
       this.#emit(
-        new JobSucceeded(this.#fieldsOf(delivery), durationMs, new EventData(delivery, returned)),
+        new JobSucceeded(
+          this.#fieldsOf(delivery),
+          durationMs,
+          new EventData(delivery, this.#keyring, returned),
+        ),
         delivery,
       );
     if (resolved !== undefined && resolved.promise === handling) return emit(resolved.value);
@@ -177,7 +184,7 @@ export class Reporter {
           verdict.error,
           verdict.delaySeconds,
           durationMs,
-          new EventData(delivery),
+          new EventData(delivery, this.#keyring),
         );
       case 'park': {
         const { error: reason } = errorFields(verdict.error, secretsOf(definition, job.args));
@@ -255,10 +262,12 @@ export class Reporter {
 class EventData implements JobEventData {
   readonly #job: HeldDelivery['job'];
   readonly #definition: HeldDelivery['definition'];
+  readonly #keyring: Keyring;
   #args: Record<string, unknown> | undefined;
   #result: unknown;
 
-  constructor({ job, definition }: HeldDelivery, returned?: unknown) {
+  constructor({ job, definition }: HeldDelivery, keyring: Keyring, returned?: unknown) {
+    this.#keyring = keyring;
     this.#job = job;
     this.#definition = definition;
     this.#result = returned;
@@ -270,7 +279,7 @@ class EventData implements JobEventData {
 
   get result(): unknown {
     if (this.#result instanceof EarlierResult)
-      this.#result = exactResultOf(this.#job.class, this.#result.stored);
+      this.#result = exactResultOf(this.#job.class, this.#result.stored, this.#keyring);
     return UnstorableResult.is(this.#result) ? this.#result.copy : this.#result;
   }
 }

@@ -1,5 +1,6 @@
 // Finds failing jobs. The breakdowns say where they are concentrated and since when, and the stored jobs whether it still matters.
 import { problem, warning } from '../../../contract/findings.js';
+import { MissingEncryptionKeyException } from '../../../contract/index.js';
 import { DAY_MS, mayRun, withoutNumbers, type WorkerInfo } from '../../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../../features/outbox/index.js';
 import { truncateText } from '../../../queue/truncate.js';
@@ -9,7 +10,9 @@ import { type Observed, ONGOING_MS, worstOf } from './observed.js';
 import { countedFailures, storedFailures } from './permanent.js';
 import { countedRetries, deferrals, storedRetries } from './retries.js';
 
-const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
+const DEPLOY =
+  'deploy workers that have the class and any encryption key, or give the renamed class its old name in `aliases`';
+const POSTPONING_ERRORS = [NOT_REBUILT.name, MissingEncryptionKeyException.name];
 const OWN_QUEUES =
   'If services with different classes share this queue, give each service a queue of its own';
 
@@ -49,7 +52,8 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
 }
 
 const errorKindOf = (finding: HealthFinding | null): string => withoutNumbers(finding?.example?.error ?? '');
-const isPostponed = (job: JobSummary): boolean => isRetrying(job) && job.error?.name === NOT_REBUILT.name;
+const isPostponed = (job: JobSummary): boolean =>
+  isRetrying(job) && POSTPONING_ERRORS.includes(job.error?.name ?? '');
 
 function unknownClass(
   { connection, queue, counts, errors }: Observed,
@@ -58,7 +62,9 @@ function unknownClass(
 ): HealthFinding | null {
   const reported = errors.find(
     ({ error, at }) =>
-      counts.delayed !== 0 && error.startsWith(NOT_REBUILT.name) && Date.now() - at < ONGOING_MS,
+      counts.delayed !== 0 &&
+      POSTPONING_ERRORS.some((each) => error.startsWith(each)) &&
+      Date.now() - at < ONGOING_MS,
   );
   const job = stored ?? reported;
   if (!job) return null;

@@ -1,0 +1,3 @@
+export * from './arguments.js';
+export * from './keyring.js';
+export * from './results.js';

@@ -1,0 +1,128 @@
+// A ciphertext is `<key id>:<base64 of the nonce, the encrypted JSON and the tag>`. Its purpose is the associated data, so a value
+// cannot be decrypted as another one. Purposes are part of the stored format, and must never change.
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHash,
+  createHmac,
+  createSecretKey,
+  type KeyObject,
+} from 'node:crypto';
+import { DecryptionFailedException, MissingEncryptionKeyException } from '../contract/index.js';
+import { randomBuffer } from '../internal/random.js';
+
+const ALGORITHM = 'aes-256-gcm';
+const NONCE_BYTES = 12;
+const TAG_BYTES = 16;
+const CIPHER_OPTIONS = { authTagLength: TAG_BYTES };
+const KEY_ID = /^[\da-f]{8}(?=:)/;
+
+/** How long a job waits for a process with its key, if no grace applies. */
+export const MISSING_KEY_DELAY_SECONDS = 30;
+
+export type Ciphertext = string;
+
+/** The keys of one connection. It has none if encryption is off, and then leaves values as they are. */
+export class Keyring {
+  /** By id. The first one encrypts. */
+  readonly #keys = new Map<string, KeyObject>();
+  readonly #first: readonly [id: string, key: KeyObject] | undefined;
+
+  constructor(keys: readonly string[] = []) {
+    for (const text of keys) {
+      const key = createSecretKey(Buffer.from(text, 'base64'));
+      this.#keys.set(derive(key, 'key id').toString('hex', 0, 4), key);
+    }
+    [this.#first] = this.#keys;
+  }
+
+  get isOn(): boolean {
+    return this.#first !== undefined;
+  }
+
+  /** The ids reveal nothing about the keys. */
+  get ids(): string[] {
+    return [...this.#keys.keys()];
+  }
+
+  /** Returns the value itself if there is no key, or if it is already encrypted. */
+  encrypt<Value extends object>(purpose: string, value: Value | Ciphertext): Value | Ciphertext {
+    if (this.#first === undefined || typeof value === 'string') return value;
+    const [id, key] = this.#first;
+    const nonce = randomBuffer(NONCE_BYTES);
+    const cipher = createCipheriv(ALGORITHM, key, nonce, CIPHER_OPTIONS).setAAD(Buffer.from(purpose));
+    const parts = [nonce, cipher.update(JSON.stringify(value), 'utf8'), cipher.final(), cipher.getAuthTag()];
+    return `${id}:${Buffer.concat(parts).toString('base64')}`;
+  }
+
+  /**
+   * Returns the value itself if it is not encrypted.
+   *
+   * @throws MissingEncryptionKeyException or DecryptionFailedException
+   */
+  decrypt<Value extends object>(purpose: string, stored: Value | Ciphertext): Value {
+    if (typeof stored !== 'string') return stored;
+    const id = keyIdOf(stored);
+    if (id === undefined) throw decryptionFailed();
+    const key = this.#keys.get(id);
+    if (key === undefined) throw missingKey(id);
+    try {
+      const bytes = Buffer.from(stored.slice(id.length + 1), 'base64');
+      const decipher = createDecipheriv(ALGORITHM, key, bytes.subarray(0, NONCE_BYTES), CIPHER_OPTIONS);
+      decipher.setAAD(Buffer.from(purpose)).setAuthTag(bytes.subarray(-TAG_BYTES));
+      const plain = decipher.update(bytes.subarray(NONCE_BYTES, -TAG_BYTES));
+      // It returns no further bytes, and throws unless the tag matches.
+      decipher.final();
+      return JSON.parse(plain.toString()) as Value;
+    } catch {
+      throw decryptionFailed();
+    }
+  }
+
+  /** Hashes a text that may hold a secret. With a key, a guess cannot be checked against the result. */
+  digest(text: string): string {
+    const key = this.#first?.[1];
+    const hash = key === undefined ? createHash('sha256') : createHmac('sha256', derive(key, 'digest'));
+    return hash.update(text).digest('base64url');
+  }
+}
+
+export const NO_KEYS = new Keyring();
+
+export function keyIdOf(ciphertext: Ciphertext): string | undefined {
+  return KEY_ID.exec(ciphertext)?.[0];
+}
+
+export function missingKey(id: string): MissingEncryptionKeyException {
+  return new MissingEncryptionKeyException(
+    `The job's data is encrypted with the key ${id}, which this process does not have. Add that key to the connection's ` +
+      '`encryption.keys`, or to QUEUE_ENCRYPTION_KEYS. `npx kinetis-queue doctor` shows the ids of the keys.',
+  );
+}
+
+export function decryptionFailed(): DecryptionFailedException {
+  return new DecryptionFailedException(
+    "The job's encrypted data has been changed or damaged since it was stored, so it cannot be decrypted. Check whether " +
+      'another program writes to the server, and push the job again.',
+  );
+}
+
+export type DecryptionError = MissingEncryptionKeyException | DecryptionFailedException;
+
+export function isDecryptionError(error: unknown): error is DecryptionError {
+  return error instanceof MissingEncryptionKeyException || error instanceof DecryptionFailedException;
+}
+
+/** Returns what `decrypt` returns, or why it could not decrypt a value. */
+export function tryDecrypt<Value>(decrypt: () => Value): Value | DecryptionError {
+  try {
+    return decrypt();
+  } catch (error) {
+    if (isDecryptionError(error)) return error;
+    throw error;
+  }
+}
+
+function derive(key: KeyObject, label: string): Buffer {
+  return createHmac('sha256', key).update(`kinetis-queue ${label}`).digest();
+}
