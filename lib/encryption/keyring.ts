@@ -1,4 +1,4 @@
-// A ciphertext is `<key id>:<base64 of the nonce, the encrypted JSON and the tag>`. Its purpose is the associated data, so a value
+// A ciphertext is `<key id>:<nonce and tag>:<encrypted JSON>`, the last two in base64. Its purpose is the associated data, so a value
 // cannot be decrypted as another one. Purposes are part of the stored format, and must never change.
 import {
   createCipheriv,
@@ -15,7 +15,12 @@ const ALGORITHM = 'aes-256-gcm';
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 const CIPHER_OPTIONS = { authTagLength: TAG_BYTES };
-const KEY_ID = /^[\da-f]{8}(?=:)/;
+/** The key's id, and then exactly the 28 bytes of a nonce and a whole tag. */
+const START = /^([\da-f]{8}):([A-Za-z\d+/]{38}==):/;
+
+/** Each decryption reuses these, because creating them takes a fifth of its time. */
+const HEAD = Buffer.alloc(NONCE_BYTES + TAG_BYTES);
+const [HEAD_NONCE, HEAD_TAG] = [HEAD.subarray(0, NONCE_BYTES), HEAD.subarray(NONCE_BYTES)];
 
 /** How long a job waits for a process with its key, if no grace applies. */
 export const MISSING_KEY_DELAY_SECONDS = 30;
@@ -51,8 +56,8 @@ export class Keyring {
     const [id, key] = this.#first;
     const nonce = randomBuffer(NONCE_BYTES);
     const cipher = createCipheriv(ALGORITHM, key, nonce, CIPHER_OPTIONS).setAAD(Buffer.from(purpose));
-    const parts = [nonce, cipher.update(JSON.stringify(value), 'utf8'), cipher.final(), cipher.getAuthTag()];
-    return `${id}:${Buffer.concat(parts).toString('base64')}`;
+    const data = Buffer.concat([cipher.update(JSON.stringify(value), 'utf8'), cipher.final()]);
+    return `${id}:${Buffer.concat([nonce, cipher.getAuthTag()]).toString('base64')}:${data.toString('base64')}`;
   }
 
   /**
@@ -62,15 +67,15 @@ export class Keyring {
    */
   decrypt<Value extends object>(purpose: string, stored: Value | Ciphertext): Value {
     if (typeof stored !== 'string') return stored;
-    const id = keyIdOf(stored);
-    if (id === undefined) throw decryptionFailed();
+    const [start, id = '', nonceAndTag = ''] = START.exec(stored) ?? [];
+    if (start === undefined) throw decryptionFailed();
     const key = this.#keys.get(id);
     if (key === undefined) throw missingKey(id);
     try {
-      const bytes = Buffer.from(stored.slice(id.length + 1), 'base64');
-      const decipher = createDecipheriv(ALGORITHM, key, bytes.subarray(0, NONCE_BYTES), CIPHER_OPTIONS);
-      decipher.setAAD(Buffer.from(purpose)).setAuthTag(bytes.subarray(-TAG_BYTES));
-      const plain = decipher.update(bytes.subarray(NONCE_BYTES, -TAG_BYTES));
+      HEAD.write(nonceAndTag, 'base64');
+      const decipher = createDecipheriv(ALGORITHM, key, HEAD_NONCE, CIPHER_OPTIONS);
+      decipher.setAAD(Buffer.from(purpose)).setAuthTag(HEAD_TAG);
+      const plain = decipher.update(stored.slice(start.length), 'base64');
       // It returns no further bytes, and throws unless the tag matches.
       decipher.final();
       return JSON.parse(plain.toString()) as Value;
@@ -90,7 +95,7 @@ export class Keyring {
 export const NO_KEYS = new Keyring();
 
 export function keyIdOf(ciphertext: Ciphertext): string | undefined {
-  return KEY_ID.exec(ciphertext)?.[0];
+  return START.exec(ciphertext)?.[1];
 }
 
 export function missingKey(id: string): MissingEncryptionKeyException {
