@@ -1,5 +1,6 @@
-import { MissingEncryptionKeyException, QueuedJob } from '../contract/index.js';
+import { hasEncryptedArguments, MissingEncryptionKeyException, QueuedJob } from '../contract/index.js';
 import { isLocked, MISSING_KEY_DELAY_SECONDS, whyLocked } from '../encryption/index.js';
+import { secretsOf } from '../jobs/index.js';
 import type { DelayOption, QueueConnection, ReserveResult } from '../queue/index.js';
 import type { Queue } from './queue.js';
 
@@ -68,7 +69,12 @@ export class QueueConsumer {
   /** Fails the job permanently. */
   async fail(job: QueuedJob, error: unknown): Promise<void> {
     await this.#connection.recordEnd(job, { state: 'failed', error });
-    return this.#connection.settler.fail(job, error);
+    const { settler, registry } = this.#connection;
+    // The stored error must not reveal what the stored job hides.
+    const secrets = hasEncryptedArguments(job.body)
+      ? secretsOf(registry?.().find(job.class) ?? null, job.args)
+      : [];
+    return settler.fail(job, error, 'fatal', secrets);
   }
 
   /** Makes the lease end `seconds` from now, even if that shortens it. */

@@ -116,8 +116,13 @@ export class Settler {
     await this.#settle(job, releaseOf(job, this.#parseDelay('requeue()', options), changes));
   }
 
-  async fail(job: QueuedJob, error: unknown, cause: FailureCause = 'fatal'): Promise<void> {
-    await this.#settle(job, this.settlementOf(job, { action: 'fail', error, cause }));
+  async fail(
+    job: QueuedJob,
+    error: unknown,
+    cause: FailureCause = 'fatal',
+    secrets?: readonly string[],
+  ): Promise<void> {
+    await this.#settle(job, this.settlementOf(job, { action: 'fail', error, cause }, secrets));
   }
 
   async extend(job: QueuedJob, { seconds }: { readonly seconds: number }): Promise<void> {
