@@ -187,6 +187,7 @@ export function isolatedApp(options: QueueModuleOptions = {}): DynamicModule {
     track: true,
     leaseSeconds: Number(variable('LEASE_SECONDS')),
     limits: { limited: {}, rated: { rate: { max: 2, perSeconds: 3_600, burst: 2 } } },
+    encryption: variable('KEY') ? { keys: [variable('KEY')] } : undefined,
   };
   const connection = JSON.parse(variable('DATABASE_CONNECTION')) as SqlConnectionOptions;
   const queues = KinetisQueueModule.forRoot({

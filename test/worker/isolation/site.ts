@@ -14,9 +14,10 @@ export async function openSite({
   leaseSeconds = 90,
   args = [] as string[],
   env = {},
+  features = {},
 } = {}) {
   const fixture = new ProcessFixture();
-  const queue = await fixture.open(leaseSeconds, { stateStore: true, track: true });
+  const queue = await fixture.open(leaseSeconds, { stateStore: true, track: true, ...features });
   const worker = fixture.startWorker(app, {
     leaseSeconds,
     args,
