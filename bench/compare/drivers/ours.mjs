@@ -36,7 +36,7 @@ class Listener {
 }
 OnJobEvent(JobSucceeded)(Listener.prototype, 'succeeded');
 
-function jobOver(provider, options) {
+function jobOver(provider, options, hasSecret = false) {
   class SendInvoice {
     constructor(invoice, address, at, note) {
       this.invoice = invoice;
@@ -49,6 +49,7 @@ function jobOver(provider, options) {
       return mailer.handled(this);
     }
   }
+  if (hasSecret) lib.Sensitive()(SendInvoice, undefined, 1);
   Job({ name: 'bench.invoice', inject: [provider], ...options })(SendInvoice);
   Handle()(SendInvoice.prototype, 'handle', Object.getOwnPropertyDescriptor(SendInvoice.prototype, 'handle'));
   return SendInvoice;
@@ -58,6 +59,7 @@ const JOBS = {
   static: jobOver(Static),
   scoped: jobOver(Scoped),
   kept: jobOver(Static, { track: { args: true } }),
+  sensitive: jobOver(Static, {}, true),
 };
 
 const ChunkedInvoice = lib.defineJob('bench.chunked-invoice');
@@ -86,13 +88,14 @@ async function connectionOf({ name, options }, features) {
 }
 
 function featuresOf({ tracked, fanOut, features }) {
-  if (tracked) return TRACKED;
+  if (tracked) return { ...TRACKED, ...features };
   return fanOut ? { stateStore: true } : features;
 }
 
 export async function open(where, setup) {
-  const { scoped = false, keepsData, keyed, queues, prefetch, chunk, logger = SILENT } = setup;
-  const SendInvoice = scoped ? JOBS.scoped : keepsData ? JOBS.kept : JOBS.static;
+  const { scoped = false, keepsData, hasSecret, keyed, queues, prefetch, chunk, logger = SILENT } = setup;
+  const SendInvoice =
+    JOBS[(scoped && 'scoped') || (keepsData && 'kept') || (hasSecret && 'sensitive') || 'static'];
   const job = chunk
     ? (payload) => new ChunkedInvoice(payload)
     : ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
