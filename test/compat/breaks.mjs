@@ -281,6 +281,12 @@ export const BREAKS = [
     check: names('migrations'),
     evidence: '0004_kinetis_queue.sql',
   },
+  {
+    name: 'an encrypted job that 0.5.0 accepts',
+    replace: [/(?<= = )"encryption"/g, '"track"'],
+    check: ['encryption.test', '-t', 'outbox'],
+    evidence: 'the required features',
+  },
   ...STORY_BREAKS,
 ];
 
