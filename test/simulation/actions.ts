@@ -31,8 +31,10 @@ const ON_JOB = {
       : job.hasStatus
         ? handle.cancel()
         : admin.cancel(job.id, QUEUE),
-  signal: ({ handle, action, key, name = 'go' }) =>
-    handle.signal(name, (action.signal = key ?? `${Math.random()}`), key && { key }),
+  signal: ({ handle, action, cluster, key, name = 'go' }) => {
+    action.signal = `${key ?? Math.random()}${cluster.ledger.secret('signal')}`;
+    return handle.signal(name, action.signal, key && { key });
+  },
   result: ({ handle, action }) =>
     handle.result({ timeoutSeconds: 0 }).catch((error) => ((action.message = error.message), error.name)),
   reschedule: ({ admin, job, handle, usesHandle, seconds = 0 }) =>
@@ -147,7 +149,7 @@ export class Actions {
       const planned = after.filter((name) => jobs.some((job) => job.name === name));
       ledger.expect(plan, action);
       return {
-        job: Class && new Class({ name: plan.name }),
+        job: Class && new Class({ name: plan.name, secret: ledger.secretOf(plan) }),
         ...own,
         ...(planned.length > 0 && { after: planned, runAnyway }),
       };

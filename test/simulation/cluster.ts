@@ -16,9 +16,13 @@ import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers, SIGNALLED } from './handlers.js';
 import { broken, type Ledger, SHUTDOWN_MS } from './ledger.js';
 import { type Fault, STRANGER } from './plan.js';
+import { OUTDATED_WORKER } from './secrets.js';
 import type { Servers } from './servers.js';
 
 const CHUNK = { size: 3, waitSeconds: 0.5 };
+const GRACE_SECONDS = 10;
+/** With its shutdown, the worker that lacks a key is gone before the grace of any job ends. */
+const OUTDATED_MS = GRACE_SECONDS * 1_000 - SHUTDOWN_MS - 1_000;
 const SHOWN_LOGS = /^job\.(undo-failed|parked|lease-lost|settlement-(lost|unknown)|abandoned|given-back)$/;
 
 class Member extends Process {
@@ -71,6 +75,8 @@ export class Cluster {
       const member = new Member(`worker${this.#workers.length + 1}`, version);
       member.ready = moveTo(member, 20 * started).then(() => this.#boot(member));
       this.#workers.push(member);
+      if (member.name === OUTDATED_WORKER && this.ledger.settings.encryptionKeys === 2)
+        runIn(member, OUTDATED_MS, () => member.isRetired || this.#hit(member, 'stop'));
     }
   }
 
@@ -142,7 +148,7 @@ export class Cluster {
     const timeouts = {
       shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000,
       timeoutGraceSeconds: 1,
-      schemaGraceSeconds: 10,
+      schemaGraceSeconds: GRACE_SECONDS,
     };
     const worker = await application.workers.start({
       name: member.name,
@@ -200,6 +206,7 @@ export class Cluster {
       job.reports.push({ at: clock.now, event, step });
       if (event === 'job.not-rebuilt' && clock.process.version === STRANGER)
         this.ledger.tag('postponed', job);
+      if (error?.includes('encrypted with the key')) this.ledger.tag('missing-key', job);
       // A job that has lost its lease spends its attempt, whatever it throws.
       const isCounted = /^job\.(threw|step-threw|failed)$/.test(event) && error?.includes(SIGNALLED);
       if (isCounted && !job.reports.some((each) => each.event === 'job.lease-lost'))

@@ -13,6 +13,12 @@ export const SIGNALLED = 'The program was signalled.';
 /** The pauses after 429 responses, in turn. The short one must not end the long one. */
 const THROTTLE_SECONDS = [3, 1];
 
+/** A message is also stored unencrypted, so it can hold only a secret that redaction knows. */
+export const plannedError = (ledger: Ledger, { plan }: Job) => ({
+  message: `Planned.${ledger.secretOf(plan)}`,
+  code: `PLANNED${ledger.secret('error')}`,
+});
+
 export class Handlers {
   /** The job classes of the old and of the new version, and of another application. */
   readonly classes;
@@ -23,9 +29,10 @@ export class Handlers {
     private readonly ledger: Ledger,
     private readonly hit: (process: Process, fault: string, ms?: number) => void,
   ) {
-    const { timeoutSeconds, deadlineSeconds = 7_200 } = ledger.settings;
+    const { timeoutSeconds, deadlineSeconds = 7_200, encryptionKeys } = ledger.settings;
+    const sensitive = encryptionKeys && ['secret'];
     const define = (name: string, hasSteps: boolean) =>
-      defineJob(name, { timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) });
+      defineJob(name, { timeoutSeconds, sensitive, ...(hasSteps && { steps: { deadlineSeconds } }) });
     const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
     this.classes = {
       old,
@@ -47,6 +54,9 @@ export class Handlers {
     const { metadata, group = null } = plan.options;
     if ((metadata && delivery.metadata.owner !== metadata.owner) || delivery.group !== group)
       this.ledger.report(broken`wrong-options: ${job} runs without the metadata or the group of its push.`);
+    if (data.secret !== this.ledger.secretOf(plan))
+      this.ledger.report(broken`wrong-options: ${job} runs without the sensitive argument of its push.`);
+    if (data.secret) this.ledger.tag('encrypted', job);
     if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
     else if (plan.class === 'gains-steps' && version === 'new') {
@@ -79,7 +89,7 @@ export class Handlers {
   }
 
   #result(job: Job) {
-    const value = `result ${job.results.length + 1} of ${job}`;
+    const value = `result ${job.results.length + 1} of ${job}${this.ledger.secretOf(job.plan)}`;
     if (clock.process.isAlive) job.results.push({ at: clock.now, value });
     return value;
   }
@@ -154,12 +164,14 @@ export class Handlers {
         steps.run(name, (context) => this.#charge(call, context), options),
       );
       if (added && receipt === undefined) return;
+      if (receipt.secret !== this.ledger.secret(`value of ${name}`))
+        this.ledger.report(broken`wrong-replay: ${name} of ${job} returns a changed value.`);
       const charge = this.ledger.charges.get(receipt.paid);
       if (charge.finishedAt === Infinity) charge.finishedAt = clock.now;
       job.hasFinishedStep = true;
     } else if (type === 'child') {
       const Child = this.classes[version][child.class ?? 'plain'];
-      const instance = new Child({ name: child.name, parent: job.id });
+      const instance = new Child({ name: child.name, parent: job.id, secret: this.ledger.secretOf(child) });
       const result = await this.#record(job, step, steps.job(name, instance, child.options));
       if (!this.ledger.named(child.name).some(({ results }) => results.some(({ value }) => value === result)))
         this.ledger.report(broken`wrong-result: ${job} got a result that its child never returned.`);
@@ -182,10 +194,11 @@ export class Handlers {
     const { charges } = this.ledger;
     const calledAt = clock.now;
     if (step.checkpoint) {
+      const position = idempotencyKey + this.ledger.secret('cursor');
       const isResumed = job.runs.some((run) => run.idempotencyKey === idempotencyKey);
       if (
         (isResumed || cursor) &&
-        cursor !== idempotencyKey &&
+        cursor !== position &&
         job.results.length === 0 &&
         !(!cursor && job.runs.some(({ type }) => type === 'undo')) &&
         !this.ledger.had(job, /^(forget|flush)/)
@@ -193,7 +206,7 @@ export class Handlers {
         this.ledger.report(
           broken`wrong-cursor: ${step.name} of ${job} does not continue from its checkpoint.`,
         );
-      await checkpoint(idempotencyKey);
+      await checkpoint(position);
       this.ledger.tag('checkpoint', job);
     }
     const outcome = await this.#run(
@@ -208,6 +221,7 @@ export class Handlers {
     return Object.assign(outcome === 'bad-value' ? new Map() : {}, {
       paid: idempotencyKey,
       on: new Date(clock.now),
+      secret: this.ledger.secret(`value of ${step.name}`),
     });
   }
 
@@ -216,7 +230,8 @@ export class Handlers {
     const isTaken =
       this.ledger.charges.has(idempotencyKey) ||
       [...this.ledger.charges.values()].some((each) => each !== charge && each.undoKey === idempotencyKey);
-    if (charge?.run.step !== step || isTaken || (charge.undoKey ??= idempotencyKey) !== idempotencyKey)
+    const isOwn = charge?.run.step === step && receipt.secret === this.ledger.secret(`value of ${step.name}`);
+    if (!isOwn || isTaken || (charge.undoKey ??= idempotencyKey) !== idempotencyKey)
       return this.ledger.report(
         broken`wrong-undo: The undo of ${step.name} of ${job} gets a wrong value or key.`,
       );
@@ -277,8 +292,9 @@ export class Handlers {
       }
       run.outcome = does === 'hang' ? 'ok' : does;
       if (does === 'throttle') await this.#throttle(fields.delivery);
-      if (does === 'throw') throw Object.assign(new Error('Planned.'), { code: 'PLANNED' });
-      if (does === 'fail') throw new FailJobException('Planned.');
+      const error = plannedError(ledger, job);
+      if (does === 'throw') throw Object.assign(new Error(error.message), { code: error.code });
+      if (does === 'fail') throw new FailJobException(error.message);
       if (does === 'defer') throw new DeferJobException(1);
       effect?.(run);
       return does;

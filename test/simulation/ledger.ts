@@ -2,6 +2,7 @@
 import type { JobDelivery } from '../../lib/index.js';
 import { clock, type Process } from './clock.js';
 import type { Code, JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
+import { MARKER } from './secrets.js';
 
 /** A call of the public API. One that threw, or whose process was killed, never ends, because it can still take effect. */
 export interface Action {
@@ -244,6 +245,16 @@ export class Ledger {
 
   report(violation: Violation) {
     if (!this.violations.some(({ text }) => text === violation.text)) this.violations.push(violation);
+  }
+
+  /** A value that must be stored only encrypted. It is empty in a run without encryption. */
+  secret(place: string) {
+    return this.settings.encryptionKeys ? `${MARKER}(${place})` : '';
+  }
+
+  /** The sensitive argument of a job. Encryption does not cover the BullMQ classes. */
+  secretOf(plan: JobPlan) {
+    return plan.class === 'bullmq' ? '' : this.secret(`argument of ${plan.name}`);
   }
 
   expect(plan: JobPlan, push: Action) {

@@ -24,6 +24,7 @@ const SUBJECTS = [
   ...SCENE_VOCABULARY.mishaps,
   ...Object.keys(DRILLS),
   'strangers',
+  'encryptionKeys',
 ];
 const COUNTED = { ...VOCABULARY, ...SCENE_VOCABULARY, drills: Object.keys(DRILLS) };
 const USAGE = `Usage: npm run test:simulation -- [options]

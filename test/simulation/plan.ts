@@ -20,7 +20,7 @@ export const VOCABULARY = {
   places: words('bad-handler bad-step bad-undo bad-middleware'),
 };
 
-/** What only the scenes and the runs with another application have. */
+/** What only the scenes and the runs with another application or with encryption have. */
 export const SCENE_VOCABULARY = {
   scenes: words(
     'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes',
@@ -29,6 +29,7 @@ export const SCENE_VOCABULARY = {
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
   batches: words('collector'),
   applications: words('postponed'),
+  encryption: words('encrypted missing-key'),
 };
 
 /** The version of a worker that belongs to another application. */

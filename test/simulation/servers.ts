@@ -10,8 +10,9 @@ import {
 import { failedSettlement, failedWrite } from '../../lib/contract/index.js';
 import { Random } from '../support/random.js';
 import { clock, HOST, moveTo, type Process, runIn } from './clock.js';
-import type { Job, Ledger } from './ledger.js';
+import { broken, type Job, type Ledger } from './ledger.js';
 import type { Fault } from './plan.js';
+import { encryptionOf, leakIn } from './secrets.js';
 
 /** Like RabbitMQ's quorum queues, but with leases. */
 const BROKER = {
@@ -76,8 +77,10 @@ export class Servers {
 
   /** `other` has its own queues, and shares the state store. The host reaches the servers without the network. */
   connectionsOf(process: Process) {
+    const encryption = encryptionOf(process, this.ledger.settings.encryptionKeys);
     const connect = (backend) => () => ({
       ...this.#remote(process, 'queue', backend),
+      featureOptions: { ...backend.featureOptions, encryption },
       stateStore: () => this.#remote(process, 'store', backend.stateStore()),
       close: async () => undefined,
       ...(backend === this.#queue && process !== HOST && { onPruned: (process.onPruned ??= new Set()) }),
@@ -85,7 +88,7 @@ export class Servers {
     return {
       default: connect(this.#queue),
       ...(this.#state && { state: connect(this.#state) }),
-      other: memory({ stateStore: this.#state ? 'state' : 'default' }),
+      other: memory({ stateStore: this.#state ? 'state' : 'default', encryption }),
     };
   }
 
@@ -136,6 +139,7 @@ export class Servers {
     const { ledger } = this;
     // The promise callbacks of a process still run in the turn in which it is killed.
     if (!process.isAlive) await moveTo(process);
+    this.#findLeak(`A request ${method}()`, args);
     const isWrite = !POLLS.test(method) && !READS.test(method);
     const settlements = settlementsIn(method, args[0]);
     const isAck = settlements.length > 0 && settlements.every(({ operation }) => operation === 'ack');
@@ -174,6 +178,7 @@ export class Servers {
       const waiting = method === 'clear' ? await this.#waitingJobs() : [];
       const failed = method === 'settle' && ledger.isBroker ? await this.#failedBodies() : [];
       const reply = await target[method](...args);
+      this.#findLeak(`The reply to ${method}()`, reply);
       const kept = failed.length > 0 ? await this.#failedBodies() : [];
       for (const body of failed.filter((each) => !kept.includes(each)))
         for (const listener of process.onPruned) runIn(process, 1, () => listener(Buffer.from(body)));
@@ -197,6 +202,11 @@ export class Servers {
     if (method === 'commit') return type === 'reject' ? { status: 'refused', error } : failedWrite(error);
     if (!(method in OUTCOMES)) throw error;
     return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
+  }
+
+  #findLeak(title: string, value: unknown) {
+    const leak = this.ledger.settings.encryptionKeys && leakIn(textOf(value));
+    if (leak) this.ledger.report(broken`secret-stored: ${title} contains ${leak}.`);
   }
 
   async #failedBodies() {

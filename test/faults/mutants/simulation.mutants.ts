@@ -71,4 +71,12 @@ export const simulationMutants: SourceMutants = {
     caughtBy: { file: 'test/features/steps/lost-claim.test.ts', tests: ['does not start its next step'] },
     alsoCaughtBy: { simulation: 'claim-ignored' },
   },
+  'a cursor is stored unencrypted': {
+    patches: patch('steps/session', 'encryptResult(this.keyring, PURPOSES.cursor, plain)', 'plain'),
+    caughtBy: { simulation: 'secret-stored' },
+  },
+  'the error of a child is stored unencrypted for its parent': {
+    patches: patch('steps/child-errors', 'keyring.encrypt(PURPOSES.childError, thrown)', 'thrown'),
+    caughtBy: { simulation: 'secret-stored' },
+  },
 };

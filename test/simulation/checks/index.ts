@@ -39,6 +39,7 @@ export const GUARANTEES = {
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
   'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
+  'Secrets are encrypted': 'secret-stored',
 };
 
 /** These find what has yet to happen. */

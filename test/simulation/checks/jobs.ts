@@ -1,6 +1,7 @@
 // Each job ends, at the right time and for a reason.
 import { broken, type Job, type Ledger } from '../ledger.js';
 import { isTracked, STRANGER } from '../plan.js';
+import { redacted } from '../secrets.js';
 import { waitAfter } from './attempts.js';
 
 export const isOpen = (state?: string) => state === 'waiting' || state === 'running';
@@ -166,7 +167,7 @@ function* statusesAgree(ledger: Ledger, job: Job) {
       yield broken`outcome-changed: ${job} was ${before}, and then ${state}.`;
     if (
       state === 'succeeded' &&
-      !job.results.some((each) => each.at <= at && (each.value === result || job.isBullMq))
+      !job.results.some((each) => each.at <= at && (redacted(each.value) === result || job.isBullMq))
     )
       yield broken`wrong-result: ${job} has a result that its handler has not returned.`;
     // A removal that no longer finds a failed job on a broker cancels it, in case it is being retried.
@@ -234,6 +235,8 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const deliveries = job.deliveries.filter((each) => each.at >= since && each.at <= at);
   const runs = job.runs.filter((run) => run.at >= since && run.at <= at);
   const outcomes = runs.map(({ outcome }) => outcome);
+  // No worker lacks a key for as long as the grace, and nothing changes a ciphertext.
+  if (/MissingEncryptionKey|DecryptionFailed/.test(error)) return false;
   if (error === 'UnserializableJobException') return ledger.occurred.has('reject');
   // After a rollback, a job that has begun its steps waits for the class that has them.
   if (error === 'JobReconstructionException')

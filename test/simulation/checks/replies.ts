@@ -1,5 +1,6 @@
 // If a call reports success, its whole effect happens.
 import { type Action, broken, type Job, type Ledger } from '../ledger.js';
+import { redacted } from '../secrets.js';
 import { isOpen, mayBeRemoved } from './jobs.js';
 
 const runsAfter = (job: Job, time: number) =>
@@ -144,7 +145,9 @@ function isOutcome(ledger: Ledger, { job, reply, endedAt }: Action) {
   if (reply === 'UnknownJobException') return ledger.settings.history;
   // The first status is read late if the job's arguments were in no request.
   const known = job.statuses.filter((status, index) => index === 0 || status.at <= endedAt);
-  return known.some((status) => (state ? status.state === state : reply && status.result === reply));
+  if (state) return known.some((status) => status.state === state);
+  const isExact = ledger.withId(job.id).some(({ results }) => results.some(({ value }) => value === reply));
+  return isExact && known.some(({ result }) => result === redacted(reply));
 }
 
 export function* callsReturn(ledger: Ledger) {

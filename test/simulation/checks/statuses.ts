@@ -1,16 +1,20 @@
 // Without faults, each field of a status and each reply follows from what the job has done.
 import { EPOCH } from '../clock.js';
+import { plannedError } from '../handlers.js';
 import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
 import { isTracked } from '../plan.js';
+import { redacted } from '../secrets.js';
 import { firstEndOf, isOpen, mayBeRemoved } from './jobs.js';
 
 /** Whether each field is right in the status of a job without steps that has succeeded or failed. */
-function fieldsOf({ lastStatus: status, runs, plan, state, statuses }: Job) {
+function fieldsOf(ledger: Ledger, job: Job) {
+  const { lastStatus: status, runs, plan, state, statuses } = job;
+  const { message } = plannedError(ledger, job);
   const last = runs.at(-1);
   const isBetween = (date: Date, from: number, to: number) => date - EPOCH >= from && date - EPOCH <= to;
   return {
     attempts: status.attempts === last.attempt,
-    error: state === 'failed' ? status.error?.message === 'Planned.' : status.error === null,
+    error: state === 'failed' ? status.error?.message === redacted(message) : status.error === null,
     progress: !plan.hasProgress || status.progress === `last of run ${runs.length}`,
     startedAt: isBetween(status.startedAt, last.deliveredAt - MOMENT_MS, last.at),
     finishedAt: isBetween(status.finishedAt, last.endedAt, statuses.at(-1).at),
@@ -40,7 +44,7 @@ export function* statusesAreExact(ledger: Ledger) {
         yield broken`wrong-status: The waiting ${job} does not show the error of its last failed attempt.`;
     // A retried member of a cancelled batch fails again without starting.
     if (state !== 'succeeded' && (state !== 'failed' || ledger.had(job, /^cancel-batch/))) continue;
-    for (const [field, isRight] of Object.entries(fieldsOf(job)))
+    for (const [field, isRight] of Object.entries(fieldsOf(ledger, job)))
       if (!isRight) yield broken`wrong-status: ${job} has ${field} ${JSON.stringify(job.lastStatus[field])}.`;
   }
 }

@@ -1,4 +1,5 @@
 // What steps and children give their handler, and when a job may no longer start any.
+import { plannedError } from '../handlers.js';
 import { broken, type Job, type Ledger, MOMENT_MS, type StepResult } from '../ledger.js';
 import { hasFailedForGood, titleOf } from './attempts.js';
 import { firstEndOf, isOpen } from './jobs.js';
@@ -25,7 +26,7 @@ export function* stepResultsAreExact(ledger: Ledger) {
       const { step, error } = result;
       if (error && (error.name !== 'StepFailedException' || error.step !== step.name))
         yield broken`wrong-error: ${step.name} of ${job} throws ${error}.`;
-      else yield* step.child ? matchesChild(ledger, job, result) : matchesRun(job, result);
+      else yield* step.child ? matchesChild(ledger, job, result) : matchesRun(ledger, job, result);
     }
 }
 
@@ -48,14 +49,15 @@ export function* racesHaveOneWinner(ledger: Ledger) {
         yield broken`wrong-replay: The steps of ${job} end in another order in a replay.`;
 }
 
-function* matchesRun(job: Job, { step, at, value, error }: StepResult) {
+function* matchesRun(ledger: Ledger, job: Job, { step, at, value, error }: StepResult) {
+  const { message, code } = plannedError(ledger, job);
   const last = job.runs.findLast((run) => run.code === step && run.at <= at);
   if (!error) {
     if (last?.outcome !== 'ok' || value.on.getTime?.() !== last.endedAt)
       yield broken`wrong-replay: ${step.name} of ${job} does not return the value of its last run.`;
   } else if (!last || !hasFailedForGood(last))
     yield broken`wrong-attempt: ${step.name} of ${job} fails with attempts left.`;
-  else if (error.cause.message !== 'Planned.' || (last.outcome === 'throw' && error.cause.code !== 'PLANNED'))
+  else if (error.cause.message !== message || (last.outcome === 'throw' && error.cause.code !== code))
     yield broken`error-fields-lost: ${step.name} of ${job} loses the fields of its error.`;
 }
 
@@ -70,8 +72,9 @@ function* matchesChild(ledger: Ledger, job: Job, { step, at, value, error }: Ste
   const last = child?.runs.findLast((run) => run.at < child.failedAt);
   const hasCode =
     isFailure && last.type === 'handler' && last.outcome === 'throw' && child.failures.length === 1;
-  if (hasCode && error.cause.code !== 'PLANNED')
-    yield broken`error-fields-lost: ${job} does not get the code of the error of ${child}.`;
+  const planned = hasCode && plannedError(ledger, child);
+  if (planned && (error.cause.code !== planned.code || error.cause.message !== planned.message))
+    yield broken`error-fields-lost: ${job} does not get the exact error of ${child}.`;
   if (!error && (child?.stateAt(at) !== 'succeeded' || child.results.at(-1).value !== value))
     yield broken`wrong-result: ${job} gets a result that does not fit ${child}.`;
 }
