@@ -13,6 +13,7 @@ import {
   type WireValue,
 } from '../contract/index.js';
 import type { ArgumentPlan } from '../jobs/arguments/argument-plan.js';
+import { withDecryptedSecrets } from '../jobs/arguments/redact.js';
 import { TAG } from '../jobs/arguments/tagged-codec.js';
 import { isWireObject } from '../jobs/arguments/wire-value.js';
 import type { JobDefinition } from '../jobs/index.js';
@@ -94,7 +95,8 @@ function decryptArguments(keyring: Keyring, stored: WireObject): WireObject {
   if (typeof values !== 'string') throw decryptionFailed();
   // The paths need no check, because they are part of the associated data.
   const plain = keyring.decrypt<WireValue[]>(purposeOf(paths), values);
-  return paths.reduce((rest, path, index) => withValue(rest, path, plain[index] as WireValue), args);
+  const opened = paths.reduce((rest, path, index) => withValue(rest, path, plain[index] as WireValue), args);
+  return withDecryptedSecrets(opened, plain);
 }
 
 function purposeOf(paths: readonly Path[]): string {

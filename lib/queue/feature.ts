@@ -1,12 +1,13 @@
-import type {
-  ClearScope,
-  FailureCause,
-  LimitStatus,
-  NewJob,
-  QueuedJob,
-  ReserveClaim,
-  StateWrite,
-  StoreOutcome,
+import {
+  type ClearScope,
+  type FailureCause,
+  type LimitStatus,
+  MissingEncryptionKeyException,
+  type NewJob,
+  type QueuedJob,
+  type ReserveClaim,
+  type StateWrite,
+  type StoreOutcome,
 } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition, JobSteps } from '../jobs/index.js';
 import type { AckCommit, Awaitable, StateView } from '../state/index.js';
@@ -255,6 +256,17 @@ export class DeliveryData<Value> {
 
 /** The errors of the steps that have thrown in a delivery and will run again, which no verdict shows. */
 export const RETRIED_STEPS = new DeliveryData<unknown[]>();
+
+/** A key is missing for the delivery's own data: its arguments, its steps, or the results of its dependencies in a flow. */
+export const LACKS_KEY = new DeliveryData<true>();
+
+/**
+ * Whether an error postpones a job until a worker has its key. A handler gets the same error if it reads or signals another job.
+ * That is an ordinary failure, because postponing would repeat the handler's effects beyond its max attempts.
+ */
+export function awaitsKey(delivery: HeldDelivery, error: unknown): error is MissingEncryptionKeyException {
+  return error instanceof MissingEncryptionKeyException && LACKS_KEY.get(delivery) === true;
+}
 
 /** When a delivery last reported progress, began a step or stored a checkpoint. */
 export const PROGRESS_AT = new DeliveryData<number>();

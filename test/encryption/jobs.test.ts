@@ -115,6 +115,14 @@ describe('with a key', () => {
     expect(await app.queue.job(await app.queue.push(new Plain(1))).result()).toEqual(result);
   });
 
+  test("a value stays a secret if the worker's class does not mark it", async () => {
+    const app = await connect(memory(keyed(KEY)));
+    app.handle(defineJob('fields'), ({ data }) => Promise.reject(new Error(`${data.token} was declined.`)));
+    await app.queue.push(new Fields({ token: SECRET }));
+    await app.workers.start();
+    expect((await failedJob(app)).failure.message).toBe('[redacted] was declined.');
+  });
+
   test('equal secrets have different ciphertexts', async () => {
     const app = await connect(memory(keyed(KEY)));
     const ids = await app.queue.pushMany([new Send('a', SECRET), new Send('a', SECRET)]);
@@ -312,6 +320,23 @@ describe.each([
       await other.admin.search({}),
     ];
     expect(JSON.stringify(shown)).not.toMatch(/hunter2|==:/);
+  });
+
+  test('writes no secret from the group or the metadata into the status', async () => {
+    const { owner, other } = await pushed(new Plain(1));
+    const id = await owner.queue.push(new Send('lovelace', SECRET), {
+      group: SECRET,
+      metadata: { by: SECRET, to: 'lovelace' },
+    });
+    for (const app of [owner, other]) app.handle(Send, () => undefined);
+    const worker = await other.workers.start({ schemaGraceSeconds: 0 });
+    await waitFor('the failure', async () => (await owner.admin.failed.find(id)) ?? false);
+    await worker.stop();
+    expect(JSON.stringify(await owner.queue.job(id).details())).not.toMatch(/"(group|by)":"hunter2/);
+    await owner.admin.failed.retry(id);
+    await owner.workers.start();
+    await owner.queue.job(id).result();
+    expect((await owner.queue.job(id).details()).metadata).toEqual({ by: '[redacted]', to: 'lovelace' });
   });
 
   test('finds a job by what is not sensitive', async () => {

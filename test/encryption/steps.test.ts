@@ -1,7 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { OutcomeUnknown } from '../../lib/contract/index.js';
 import { Job } from '../../lib/jobs/index.js';
-import { DAY, manualSite, shop, throwing } from '../features/steps/support.js';
+import { DAY, manualSite, Order, shop, throwing } from '../features/steps/support.js';
+import { waitFor } from '../support/eventually.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
 import { KEY, keyed, NEW_KEY, SECRET, tampered } from './support.js';
 
@@ -59,6 +60,68 @@ describe.each([
     await site.pass(60);
     expect([await job.result(), site.ran]).toEqual(['child', ['charge', 'child']]);
   });
+});
+
+test('a backend that counts every delivery spends no attempt of a plain job during its grace', async () => {
+  const site = await shop(withKey, SQS_LIKE);
+  const other = site.process(NO_KEY);
+  const pushes = [true, false].map((track) => site.push({ track }, new LabelledJob(`${track}`)));
+  await Promise.all(pushes);
+  await outlastGrace(site, other, 10);
+  await site.pass(60);
+  expect(site.ran.toSorted()).toEqual(['false', 'true']);
+  const job = await site.push({ track: true }, new LabelledJob('late'));
+  await outlastGrace(site, other);
+  expect(await job.status()).toMatchObject({
+    state: 'failed',
+    error: { name: 'MissingEncryptionKeyException' },
+  });
+});
+
+test("the missing key of another job is an ordinary error, so it does not repeat a handler's effects", async () => {
+  const site = await shop(withKey);
+  const rotated = site.process(keyed(NEW_KEY, KEY));
+  site.plain = () => SECRET;
+  const token = await site.push({ queue: 'tokens', track: true }, new LabelledJob('token', SECRET));
+  await site.work('tokens', rotated);
+  site.plain = (label) => (site.ran.push(label), token.result());
+  await site.push({}, new LabelledJob('plain'));
+  const parent = await site.begin((steps) => steps.job('child', new LabelledJob('child'), site.here));
+  await outlastGrace(site, site.main);
+  expect([site.ran, await site.stateOf(parent)]).toEqual([['plain', 'child'], 'failed']);
+});
+
+test('a missing key for the results of a flow starts no undo, also inside a step', async () => {
+  const site = await shop(withKey);
+  const rotated = site.process(keyed(NEW_KEY, KEY));
+  site.plain = () => SECRET;
+  site.code = async (steps, _, delivery) => {
+    await site.charge(steps);
+    site.ran.push(await steps.run('read', async () => (await delivery.results()).token));
+  };
+  await site.main.queue.flow({
+    token: { job: new LabelledJob('token', SECRET), queue: 'tokens' },
+    order: { job: new Order('order'), queue: site.name, after: ['token'] },
+  });
+  await site.work('tokens', rotated);
+  await waitFor('the second job', async () => (await site.main.queue.size(site.name)) === 1);
+  await outlastGrace(site, site.main);
+  await site.drain(rotated);
+  expect(site.ran).toEqual(['charge', SECRET]);
+});
+
+test('a worker that can decrypt a failure, but not the secret in it, stores that secret nowhere', async () => {
+  const site = await shop(withKey, { failedJobs: { maxAgeSeconds: 365 * DAY } });
+  const [rotated, last] = [site.process(keyed(NEW_KEY, KEY)), site.process(keyed(NEW_KEY))];
+  site.code = (steps) => site.charge(steps).then(throwing(new Error(`${SECRET} was declined.`)));
+  const job = await site.push({}, new Order('order', SECRET));
+  await rotated.worker({ queues: [site.name] }).processNext(0.001);
+  await site.drain(last);
+  expect((await job.status()).error.name).toBe('MissingEncryptionKeyException');
+  site.clock.ms += 40 * DAY * 1_000;
+  await outlastGrace(site, last);
+  const { failure } = await site.admin.failed.find(job.id);
+  expect(JSON.stringify([failure, await job.status()])).not.toContain(SECRET);
 });
 
 test('a job without undos or children fails after its grace, and a retry continues it', async () => {

@@ -1,12 +1,17 @@
 // Batches in a worker. A member takes no claim. It checks what the worker has read of its batch within the last poll
 // interval, and records its outcome before it is settled. Until the ack, a redelivery repairs what a crash interrupted.
-import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
+import {
+  JobCancelledException,
+  MissingEncryptionKeyException,
+  type QueuedJob,
+} from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DeliveryData,
   EarlierResult,
   type Feature,
   type HeldDelivery,
+  LACKS_KEY,
   type QueueConnection,
   type ReadRecord,
   type Verdict,
@@ -128,13 +133,17 @@ class Admission implements Feature {
       ?.onView(records.viewOf(await read(records.kind, BATCH_PREFIX + body.batch.id)));
   }
 
-  readResults({ job }: HeldDelivery): Promise<object> | undefined {
-    const { id = '', index, name } = job.body.batch ?? {};
+  readResults(delivery: HeldDelivery): Promise<object> | undefined {
+    const { id = '', index, name } = delivery.job.body.batch ?? {};
     if (name === undefined) return undefined;
     const records = this.#batches.records;
     return records
       .readGraph(id)
-      .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []));
+      .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []))
+      .catch((error: unknown) => {
+        if (error instanceof MissingEncryptionKeyException) LACKS_KEY.set(delivery, true);
+        throw error;
+      });
   }
 
   /** A job can gain steps before its success is counted. They must then come to their own end. */

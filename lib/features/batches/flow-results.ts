@@ -1,5 +1,5 @@
-import { MissingEncryptionKeyException, UnserializableResultException } from '../../contract/index.js';
-import type { Keyring } from '../../encryption/index.js';
+import { UnserializableResultException } from '../../contract/index.js';
+import { isDecryptionError, type Keyring } from '../../encryption/index.js';
 import { exactResultOf } from '../../queue/index.js';
 import { assertWritten } from '../../state/index.js';
 import type { BatchRecord } from './batch-record.js';
@@ -59,13 +59,13 @@ export async function readResults(
   return results;
 }
 
-/** Throws if a key is missing, so that a job that needs the result is postponed. */
+/** Throws if the result cannot be decrypted, because the job that needs it must be postponed or fail. */
 export function propertyOf(member: MemberResult, keyring: Keyring): PropertyDescriptor {
   try {
     if (member.problem !== undefined) throw new UnserializableResultException(member.problem);
     return { value: exactResultOf(member.name, member, keyring), writable: true };
   } catch (error) {
-    if (error instanceof MissingEncryptionKeyException) throw error;
+    if (isDecryptionError(error)) throw error;
     const { message } = error as Error;
     return {
       get(): never {

@@ -10,7 +10,7 @@ import {
 } from '../../contract/index.js';
 import { decryptResult } from '../../encryption/index.js';
 import { hasObservable, lastValueOf, type StepContext } from '../../jobs/index.js';
-import { PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
+import { awaitsKey, PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import { dataFieldsOf } from './data-fields.js';
 import { PURPOSES } from './encrypted-steps.js';
@@ -133,7 +133,8 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
       job,
       stop !== undefined || error instanceof DeferJobException ? undefined : error,
     );
-    if (stop !== undefined || error instanceof InvalidStepException) throw stop ?? error;
+    if (stop !== undefined || error instanceof InvalidStepException || awaitsKey(delivery, error))
+      throw stop ?? error;
     // The worker asked the step to end, so the error says nothing about the step.
     if (delivery.signal.aborted) throw new Interruption('The job was asked to stop.');
     const asking =

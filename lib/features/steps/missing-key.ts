@@ -1,19 +1,19 @@
 // A missing key says nothing about a job, so it must write no failure to the journal, cancel no child and start no undo. Like any
 // other job, one with steps is postponed and fails after its grace, and a retry continues it. But a job that has undos or children
 // cannot fail without those effects, and neither can a child, whose parent would fail too. Such a job waits until its deadline.
-import { MissingEncryptionKeyException } from '../../contract/index.js';
 import { MISSING_KEY_DELAY_SECONDS } from '../../encryption/index.js';
-import type { HeldDelivery, Verdict } from '../../queue/index.js';
+import { awaitsKey, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import type { Session, SessionParts } from './session.js';
 
 /** Returns the final verdict if a missing key has caused `given`. Once the deadline has passed, the job fails in the usual way. */
 export function waitForKey(
   { steps }: SessionParts,
-  { job }: HeldDelivery,
+  delivery: HeldDelivery,
   given: Verdict,
   session?: Session,
 ): Verdict | undefined {
-  if (given.action === 'succeed' || !(given.error instanceof MissingEncryptionKeyException)) return undefined;
+  if (given.action === 'succeed' || !awaitsKey(delivery, given.error)) return undefined;
+  const { job } = delivery;
   const { connection } = steps.tracker;
   const { freeDeferral, maxReleaseDelaySeconds } = connection.backend.capabilities;
   const deadlineAt = ownDeadlineOf(session) ?? job.body.parent?.deadlineAt;

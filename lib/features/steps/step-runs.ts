@@ -5,7 +5,6 @@
 // 3. `judge()` turns the end of the handler into a verdict. Tracking then records that verdict, and ends the claim.
 // 4. `conclude()` parks or ends the job. The claim has ended by then, so the next delivery never has to wait for it.
 import type { QueuedJob } from '../../contract/index.js';
-import { isDecryptionError } from '../../encryption/index.js';
 import {
   END_STATES,
   endsJob,
@@ -281,8 +280,6 @@ async function judge(session: Session, state: StepsDelivery, given: Verdict): Pr
 /** The status gets the error before the undos end, because a cancellation keeps the job from ever recording its failure. */
 function failing(session: Session, verdict: Verdict): Claim['extra'] {
   const { error } = verdict.action === 'fail' ? verdict : finalVerdict(session);
-  // The status has the true error from an earlier delivery.
-  if (isDecryptionError(error) && verdict.action !== 'fail') return { isFailing: true };
   return { isFailing: true, error: summaryOf(error, session.secrets()) };
 }
 

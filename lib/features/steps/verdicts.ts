@@ -6,7 +6,6 @@ import {
   LeaseLostException,
   StepFailedException,
 } from '../../contract/index.js';
-import { tryDecrypt } from '../../encryption/index.js';
 import { DeliveryData, type Verdict } from '../../queue/index.js';
 import { type Claim, isUndoing } from '../tracking/index.js';
 import { decryptFailure, decryptStep } from './encrypted-steps.js';
@@ -187,20 +186,22 @@ export function requeueAfter({ outages }: SessionParts, thrown: unknown): Verdic
     : outages.requeue(error);
 }
 
-export function finalVerdict({
-  journal: { failure, steps },
-  delivery: { job },
-  keyring,
-}: Session): Extract<Verdict, { action: 'discard' | 'fail' }> {
+export function finalVerdict(session: Session): Extract<Verdict, { action: 'discard' | 'fail' }> {
+  const {
+    journal: { failure, steps },
+    delivery: { job },
+    keyring,
+  } = session;
   if (failure === null)
     return {
       action: 'discard',
       error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
     };
   const step = steps.get(failure.step ?? '');
-  const error = tryDecrypt(() =>
-    errorOfFailure(decryptFailure(keyring, failure), step && decryptStep(keyring, step)),
-  );
+  // The failure is not redacted. A worker that has its key may lack that of a secret in it, and would then store that secret.
+  const error =
+    session.whyLocked() ??
+    errorOfFailure(decryptFailure(keyring, failure), step && decryptStep(keyring, step));
   return { action: 'fail', cause: failure.cause, error };
 }
 

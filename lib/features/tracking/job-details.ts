@@ -135,10 +135,15 @@ export function withoutSecrets(
   const { group, metadata } = record;
   if ((group ?? metadata) === undefined || !definition || !hasSensitiveArgs(definition)) return record;
   const opened = args();
+  // Any value may be a secret. The next claim of a worker with the key restores them.
+  if (isLocked(opened)) {
+    const hidden = metadata && Object.fromEntries(Object.keys(metadata).map((key) => [key, ENCRYPTED]));
+    return { ...record, group: group && ENCRYPTED, metadata: hidden };
+  }
   const redact = redactor(secretsOf(definition, opened));
   return {
     ...record,
-    group: group && (isLocked(opened) ? ENCRYPTED : redact(group)),
+    group: group && redact(group),
     metadata: displayed(metadata, redact) as JobRecord['metadata'],
   };
 }

@@ -77,11 +77,20 @@ function fieldValues(value: WireValue | undefined, fields: readonly string[]): r
  */
 export function secretsOf(definition: JobDefinition | null, args: WireObject): readonly string[] {
   try {
-    const own = stringsIn(definition === null ? [args] : sensitiveValues(definition.args, args));
+    const marked = definition === null ? [args] : sensitiveValues(definition.args, args);
+    const decrypted: unknown = Reflect.get(args, DECRYPTED);
+    const own = stringsIn(decrypted === undefined ? marked : [...marked, decrypted]);
     return added.get(args)?.concat(own) ?? own;
   } catch {
     return stringsIn([args]);
   }
+}
+
+const DECRYPTED = Symbol('kinetis-queue:decrypted');
+
+/** What the producer has encrypted stays a secret, even if the class in this process does not mark it. */
+export function withDecryptedSecrets(args: WireObject, values: readonly WireValue[]): WireObject {
+  return Object.defineProperty(args, DECRYPTED, { value: values });
 }
 
 const checkedForGroups = new WeakSet<JobDefinition>();

@@ -5,12 +5,11 @@ import {
   type FailureCause,
   JobReconstructionException,
   MAX_DELAY_SECONDS,
-  MissingEncryptionKeyException,
   type QueuedJob,
 } from '../../contract/index.js';
 import { setDeadline } from '../../internal/deadline.js';
 import { type AsyncBackoff, type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
-import type { HeldDelivery, Verdict } from '../../queue/index.js';
+import { awaitsKey, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import type { Postponements } from './postponements.js';
 import type { StopSignal } from './stop-signal.js';
 
@@ -98,9 +97,9 @@ export function verdictOnError(
 }
 
 /** The middleware of another application may reject a job of an unknown class in any way. That says nothing about the job. */
-function whyNotRebuilt({ job, definition, instance }: HeldDelivery, error: unknown): Error | null {
-  // A handler that reads the result of another job can find that a key is missing.
-  if (error instanceof MissingEncryptionKeyException) return error;
+function whyNotRebuilt(delivery: HeldDelivery, error: unknown): Error | null {
+  const { job, definition, instance } = delivery;
+  if (awaitsKey(delivery, error)) return error;
   if (instance === null && error instanceof JobReconstructionException) return error;
   return definition === null ? unknownClass(job) : null;
 }

@@ -32,7 +32,7 @@ export function workerFeatures(
     ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
     ...features,
     skipCompleted(log),
-    encryptedJobs(connection),
+    encryptedJobs(connection, worker),
     crashLimit(options.crashAllowance, backend.capabilities, log),
     alone,
     chunks,
