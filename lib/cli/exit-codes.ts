@@ -1,4 +1,5 @@
 import {
+  MissingEncryptionKeyException,
   QueueException,
   QueueNotAdministrableException,
   QueueNotClearableException,
@@ -25,6 +26,7 @@ export function assertForced(force: boolean, what: string): void {
 
 const REJECTIONS = [
   CommandRefusedException,
+  MissingEncryptionKeyException,
   QueueNotAdministrableException,
   QueueNotClearableException,
   QueueNotConsumableException,

@@ -50,6 +50,11 @@ export class Keyring {
     return [...this.#keys.keys()];
   }
 
+  /** The field with which a worker reports its keys. It is absent if encryption is off. */
+  get report(): { readonly keyIds?: readonly string[] } {
+    return this.isOn ? { keyIds: this.ids } : {};
+  }
+
   /** Returns the value itself if there is no key, or if it is already encrypted. */
   encrypt<Value extends object>(purpose: string, value: Value | Ciphertext): Value | Ciphertext {
     if (this.#first === undefined || typeof value === 'string') return value;
@@ -101,8 +106,13 @@ export function keyIdOf(ciphertext: Ciphertext): string | undefined {
 export function missingKey(id: string): MissingEncryptionKeyException {
   return new MissingEncryptionKeyException(
     `The job's data is encrypted with the key ${id}, which this process does not have. Add that key to the connection's ` +
-      '`encryption.keys`, or to QUEUE_ENCRYPTION_KEYS. `npx kinetis-queue doctor` shows the ids of the keys.',
+      '`encryption.keys`, or to QUEUE_ENCRYPTION_KEYS. `npx kinetis-queue doctor` shows the ids of the keys that it is given.',
   );
+}
+
+/** Reads the key's id back from the stored message of `missingKey()`. */
+export function missingKeyIdIn(message = ''): string | undefined {
+  return /encrypted with the key ([\da-f]{8})/.exec(message)?.[1];
 }
 
 export function decryptionFailed(): DecryptionFailedException {

@@ -18,7 +18,7 @@ export interface EncryptionOptions {
 }
 
 const KEY = /^[\w+/-]{43}=?$/;
-const CREATE_KEY = `Create a key with: node -p "require('node:crypto').randomBytes(32).toString('base64')"`;
+const CREATE_KEY = `If you have no key yet, create one with: node -p "require('node:crypto').randomBytes(32).toString('base64')"`;
 
 /** A key from a file often ends with a line break. */
 function trimmed(entry: unknown): unknown {
@@ -37,7 +37,7 @@ function problemOf(entries: readonly unknown[]): string | null {
     (entry) => !isUnset(entry) && !(typeof entry === 'string' && KEY.test(entry)),
   );
   if (index === -1) return null;
-  return `must hold keys of 32 bytes in base64, which have 44 characters, but entry ${index + 1} is ${describeType(entries[index])}. ${CREATE_KEY}`;
+  return `must hold keys of 32 bytes in base64, which have 44 characters, but entry ${index + 1} is ${describeType(entries[index])}. Check it for quotes, line breaks or a second key. ${CREATE_KEY}`;
 }
 
 /** Its output has only the keys that are set. */
@@ -58,7 +58,7 @@ export const ENCRYPTION: Schema<{ readonly keys: readonly string[] }> = v.pipe(
     v.custom<object>(
       (input) => typeof input === 'object' && input !== null && !Array.isArray(input) && 'keys' in input,
     ),
-    { secret: true },
+    { secret: true, advice: 'Put the keys into an array named `keys`.' },
   ),
   v.object({ keys: ENCRYPTION_KEYS }),
   v.transform(({ keys }) => Object.defineProperty({ keys }, 'keys', { enumerable: false })),

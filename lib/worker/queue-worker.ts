@@ -290,7 +290,7 @@ export class QueueWorker {
       throw new InvalidQueueArgumentException('run(): queues must have at least one name.');
     }
     connection.assertDelivers();
-    this.#log.worker('log', 'worker.started', { queues, concurrency });
+    this.#log.worker('log', 'worker.started', { queues, concurrency, ...connection.keyring.report });
     this.#observeQueues();
     const drained = await Promise.race([this.#fetchAndDrain(), this.#earlyResult]);
     // A forced stop stays forced, even if all the aborted handlers ended in time.

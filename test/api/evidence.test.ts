@@ -158,7 +158,10 @@ test('a slow worker is named', async () => {
   await staged.push('0.2', 100);
   await staged.work(0, { name: 'throttled', plain: () => act('3') });
   await staged.work(20);
-  expect((await theConcern(staged, 'slower')).params).toMatchObject({ worker: 'throttled' });
+  const { params, link } = await theConcern(staged, 'slower');
+  expect(params).toMatchObject({ worker: 'throttled' });
+  // The CLI has no state `all`.
+  expect(link.command).not.toContain('--state');
 });
 
 test('the queue that takes all slots is named, except to a user who may not see it', async () => {

@@ -25,6 +25,7 @@ test('a warning that the diagnosis does not cover is reported', async () => {
   const findings = await findingsWith({ topic: 'disk', message: 'it is slow' }, 'own(): memory is full');
   expect(findings.map(({ topic, message }) => `${topic}: ${message}`)).toEqual([
     expect.stringMatching(/^connection: /),
+    expect.stringMatching(/^encryption: /),
     expect.stringMatching(/^server: /),
     'disk: it is slow',
     'server: own(): memory is full',

@@ -28,6 +28,7 @@ test('a custom backend can be diagnosed and migrated', async () => {
   expect(JSON.parse(sick.out)).toMatchObject({
     findings: [
       { topic: 'connection' },
+      { topic: 'encryption' },
       { topic: 'server' },
       { topic: 'disk', mend: 'make room' },
       { topic: 'queues' },

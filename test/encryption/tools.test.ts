@@ -78,6 +78,35 @@ test('doctor says whether encryption is on, and names the keys by their ids', FA
   );
 });
 
+test(
+  'doctor names the keys of the workers, the key that they lack, and the schedules with an old key',
+  FAST,
+  async () => {
+    const { env } = await sqliteStore();
+    const features = { monitoring: true, track: true };
+    const old = await appOn(env.DB_DATABASE, features);
+    const rotated = await appOn(env.DB_DATABASE, { ...features, ...keyed(NEW_KEY) });
+    const [oldId, newId] = [old, rotated].map(({ queue }) => queue.connection.keyring.ids[0]);
+    await old.schedules.upsert('yearly', { job: new Send(data), cron: '0 0 1 1 *' });
+    await old.queue.push(new Send(data));
+    rotated.handle(Send, () => undefined);
+    await rotated.workers.start({ name: 'rotated' });
+    const findings = await waitFor('the diagnosis', async () => {
+      const { out } = await commandLine(['doctor', '--json', '--observe=0.01'], { env });
+      const all = JSON.parse(out).findings;
+      return all.some(({ cause }) => cause === 'unknown-class') && out.includes(newId) && all;
+    });
+    expect(findings.filter(({ message }) => message.includes(newId))).toMatchObject([
+      { level: 'ok', message: expect.stringContaining('rotated') },
+    ]);
+    expect(findings.filter(({ message }) => message.includes(oldId))).toMatchObject([
+      { level: 'warning', message: expect.stringContaining('yearly') },
+      { level: 'problem', queue: 'default' },
+    ]);
+    expect(rotated.logs.find(({ event }) => event === 'worker.started')).toMatchObject({ keyIds: [newId] });
+  },
+);
+
 test.each([
   ['with the key', [KEY], '[redacted]'],
   ['without it', [], '[encrypted]'],

@@ -135,9 +135,11 @@ export function linkTo(
   page: keyof typeof COMMANDS,
   params: Flags = {},
 ): NonNullable<HealthFinding['link']> {
+  // The dashboard has a list named `all`, and the CLI searches all states by default.
+  const flags = Object.entries(params).filter(([flag, value]) => flag !== 'state' || value !== 'all');
   return {
     query: `?${new URLSearchParams({ page, connection: connection.name, ...params })}`,
-    command: commandFor(connection, COMMANDS[page], page === 'schedules' ? {} : params),
+    command: commandFor(connection, COMMANDS[page], page === 'schedules' ? {} : Object.fromEntries(flags)),
   };
 }
 

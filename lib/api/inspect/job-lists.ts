@@ -2,10 +2,13 @@ import {
   type BrowsingBackend,
   canBrowse,
   type FailedJobsBackend,
+  FEATURES_VERSION,
+  hasEncryptedArguments,
   isBuiltIn,
   type JobState,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
+  MissingEncryptionKeyException,
   type StoredFailedJob,
   type StoredJob,
   UNSTARTED_MARK,
@@ -192,7 +195,8 @@ export class Lists {
     const isRunning = job.state === 'running';
     const hasEarlierRun = Boolean(attempts || deferrals);
     if (!isRunning && !hasEarlierRun) {
-      if (Number(graceRounds) % UNSTARTED_MARK > 0) return { ...job, error: NOT_REBUILT };
+      if (Number(graceRounds) % UNSTARTED_MARK > 0)
+        return { ...job, error: await this.#whyPostponed(stored) };
       if (skipsRuns || !serial) return job;
     }
     if (!this.connection.hasStateStore || (skipsRuns && !hasEarlierRun)) return job;
@@ -212,6 +216,15 @@ export class Lists {
       ...(error && { error: { ...error, message: redact(error.message) } }),
       ...(lastRun && { lastRun }),
     };
+  }
+
+  /** Only the status of a tracked job can tell a missing key from a missing class. */
+  async #whyPostponed(stored: StoredJob): Promise<JobSummary['error']> {
+    const body = stored.header?.v === FEATURES_VERSION ? jobIn(stored)?.body : undefined;
+    if (!body?.track || !hasEncryptedArguments(body) || !this.connection.hasStateStore) return NOT_REBUILT;
+    const status = await this.connection.feature(Tracker).records.read(body.id).catch(ignoreOutage);
+    const error = status?.value?.error;
+    return error?.name === MissingEncryptionKeyException.name ? error : NOT_REBUILT;
   }
 
   async #withReportedRun(job: JobSummary): Promise<JobSummary> {

@@ -165,6 +165,7 @@ const STABLE_WORDS: readonly (readonly [word: RegExp, before: RegExp])[] = [
   [/^[45]\d\d$/, /(^|status|code|http|smtp|error|with|responded|returned|answered)\W*$/i],
   [/^(P[1-6]0\d\d|ORA-\d+)$/, /(^|code|error|prisma|with|[([])\W*$/i],
   [/^[\w-]{2,6}$/, /(error ?code|errno|sqlstate|(^|[(.] ?)code:)\W*$/i],
+  [/^[\da-f]{8}$/, /encrypted with the key $/],
   [/^[a-z]/i, /(constraint:?|\* for key) ["'`]$/i],
   [/^[a-z_.]+\d{1,3}[a-z_.]*$/i, /(field|column|argument|relation|fields: [^)]*) ?["'`]$/i],
 ];

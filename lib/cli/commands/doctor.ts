@@ -25,6 +25,7 @@ import { CONNECTION, queuesOption } from '../options.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';
 import { formatTable } from '../terminal.js';
 import { checkBullmq } from './doctor-bullmq.js';
+import { checkEncryption, ownEncryption } from './doctor-encryption.js';
 
 const MIGRATE = 'npx kinetis-queue migrate';
 /** How long each check of the setup may take. */
@@ -61,7 +62,7 @@ export const doctorCommand = command({
     const { backend, name } = connection;
     const findings: Shown[] = [
       ok('connection', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
-      encryptionFinding(connection),
+      ownEncryption(connection),
     ];
     const add = async (topic: string, checking: Promise<Finding[]>) =>
       findings.push(...(await orFinding(topic, checking, observeSeconds)));
@@ -102,6 +103,11 @@ export const doctorCommand = command({
           warnOfSimilarQueues(queue, queues, terminal).then(() => []),
         );
         await add('bullmq', checkBullmq(queue, queues));
+        // An outage of the state store is listed already.
+        await add(
+          'encryption',
+          checkEncryption(connection).catch(() => []),
+        );
       }
       const found = await findingsOf(connection, { queues, waitedSeconds, observeSeconds }, { servers });
       const probed = servers.flatMap((server) => server.findings);
@@ -115,15 +121,6 @@ export const doctorCommand = command({
     return setup.exitCode || (findings.some(({ level }) => level === 'problem') ? 1 : 0);
   },
 });
-
-/** The command cannot see the application's options, so it reports its own. */
-function encryptionFinding({ keyring }: QueueConnection): Finding {
-  const [first, ...others] = keyring.ids;
-  if (first === undefined)
-    return ok('encryption', 'is off in this configuration, which stores sensitive values unencrypted');
-  const readOnly = others.length === 0 ? '' : `, and also decrypts with ${others.join(', ')}`;
-  return ok('encryption', `is on. It encrypts with the key ${first}${readOnly}`);
-}
 
 interface Check {
   readonly findings: readonly Finding[];

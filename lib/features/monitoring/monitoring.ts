@@ -118,7 +118,7 @@ export class Monitoring implements WorkerFeature {
   }
 
   inWorker(worker: WorkerContext): Feature {
-    const { settings, hasStateStore } = this.#connection;
+    const { settings, hasStateStore, keyring } = this.#connection;
     if (!hasStateStore) return {};
     const id = randomText(6, 'hex');
     // Other workers may report although this one does not.
@@ -131,7 +131,7 @@ export class Monitoring implements WorkerFeature {
       { hours: this.#hours, recent: this.#recent, activity: this.#activity },
       { id, name: worker.options.name, version: appVersion },
     );
-    const heartbeat = new Heartbeat(this.#workers, id, worker, recorder, appVersion);
+    const heartbeat = new Heartbeat(this.#workers, id, worker, recorder, appVersion, keyring.report);
     let warnedAt = -Infinity;
     const warn = (error: unknown): void => {
       if (worker.stopped.aborted || performance.now() - warnedAt < MINUTE_MS) return;

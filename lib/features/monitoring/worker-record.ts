@@ -49,6 +49,8 @@ export interface WorkerInfo {
   readonly pid: number;
   readonly packageVersion: string;
   readonly appVersion: string | null;
+  /** The ids of its encryption keys. The first one encrypts. It is absent if the worker has no key. */
+  readonly keyIds?: readonly string[] | undefined;
   /** A `silent` worker has missed two reports. It was killed, is blocked, or cannot reach the state store. */
   readonly state: 'running' | 'paused' | 'stopping' | 'silent';
   /** When it was paused, in milliseconds since 1970. */
@@ -132,6 +134,7 @@ export class Heartbeat {
     private readonly worker: WorkerContext,
     private readonly recorder: Recorder,
     private readonly appVersion: string | null = null,
+    private readonly keys: Pick<WorkerInfo, 'keyIds'> = {},
   ) {}
 
   /** Returns the milliseconds until the next call. A change of state and the first long job are written at once. */
@@ -199,6 +202,7 @@ export class Heartbeat {
       pid: process.pid,
       packageVersion: VERSION,
       appVersion: this.appVersion,
+      ...this.keys,
       state: this.#state,
       pausedAt: this.#pausedAt,
       queues: options.queues.map((name) => ({

@@ -1,6 +1,7 @@
 // Finds failing jobs. The breakdowns say where they are concentrated and since when, and the stored jobs whether it still matters.
 import { problem, warning } from '../../../contract/findings.js';
 import { MissingEncryptionKeyException } from '../../../contract/index.js';
+import { missingKeyIdIn } from '../../../encryption/index.js';
 import { DAY_MS, mayRun, withoutNumbers, type WorkerInfo } from '../../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../../features/outbox/index.js';
 import { truncateText } from '../../../queue/truncate.js';
@@ -10,8 +11,7 @@ import { type Observed, ONGOING_MS, worstOf } from './observed.js';
 import { countedFailures, storedFailures } from './permanent.js';
 import { countedRetries, deferrals, storedRetries } from './retries.js';
 
-const DEPLOY =
-  'deploy workers that have the class and any encryption key, or give the renamed class its old name in `aliases`';
+const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
 const POSTPONING_ERRORS = [NOT_REBUILT.name, MissingEncryptionKeyException.name];
 const OWN_QUEUES =
   'If services with different classes share this queue, give each service a queue of its own';
@@ -72,6 +72,15 @@ function unknownClass(
   const workers = workersOf(queue, fleet);
   const having = workers.filter((worker) => mayRun(worker, queue, name)).length;
   const jobs = `has jobs named ${truncateText(name, 120)}`;
+  const about = aboutJobs(connection, 'unknown-class', queue, 'retrying');
+  const keyId = missingKeyIdIn(stored?.error?.message) ?? missingKeyIdIn(reported?.error);
+  if (keyId !== undefined) {
+    const message = `${jobs}, which a worker has postponed because it lacks the encryption key ${keyId}`;
+    return {
+      ...problem(`queue ${queue}`, message, 'add that key to the connection of every worker'),
+      ...about,
+    };
+  }
   const finding =
     having > 0 && having < workers.length
       ? warning(
@@ -84,5 +93,5 @@ function unknownClass(
           `${jobs}, whose class its workers lack or cannot rebuild`,
           `${DEPLOY}. ${OWN_QUEUES}`,
         );
-  return { ...finding, ...aboutJobs(connection, 'unknown-class', queue, 'retrying') };
+  return { ...finding, ...about };
 }
