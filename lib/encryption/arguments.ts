@@ -15,7 +15,7 @@ import {
 import type { ArgumentPlan } from '../jobs/arguments/argument-plan.js';
 import { withDecryptedSecrets } from '../jobs/arguments/redact.js';
 import { TAG } from '../jobs/arguments/tagged-codec.js';
-import { isWireObject } from '../jobs/arguments/wire-value.js';
+import { isWireObject, putOwn } from '../jobs/arguments/wire-value.js';
 import type { JobDefinition } from '../jobs/index.js';
 import {
   type Ciphertext,
@@ -44,8 +44,9 @@ export function encryptArguments(keyring: Keyring, definition: JobDefinition, ar
     purposeOf(paths),
     found.map(({ value }) => value),
   );
-  const hidden = paths.reduce((rest, path) => withValue(rest, path, ENCRYPTED), args);
-  return { ...hidden, [ENCRYPTED_ARGUMENT]: { paths, values } };
+  const stored = { ...args, [ENCRYPTED_ARGUMENT]: { paths, values } };
+  for (const path of paths) setValue(stored, path, ENCRYPTED);
+  return stored;
 }
 
 /** Returns the exact arguments. If they cannot be decrypted, it returns them locked, with `[encrypted]` for each sensitive value. */
@@ -95,18 +96,20 @@ function decryptArguments(keyring: Keyring, stored: WireObject): WireObject {
   if (typeof values !== 'string') throw decryptionFailed();
   // The paths need no check, because they are part of the associated data.
   const plain = keyring.decrypt<WireValue[]>(purposeOf(paths), values);
-  const opened = paths.reduce((rest, path, index) => withValue(rest, path, plain[index] as WireValue), args);
-  return withDecryptedSecrets(opened, plain);
+  paths.forEach((path, index) => setValue(args, path, plain[index] as WireValue));
+  return withDecryptedSecrets(args, plain);
 }
 
 function purposeOf(paths: readonly Path[]): string {
   return `arguments ${JSON.stringify(paths)}`;
 }
 
-function withValue(object: WireValue | undefined, [name, ...rest]: Path, value: WireValue): WireObject {
-  const fields = isWireObject(object) ? object : {};
+/** Changes only `copy` itself. The objects inside it are shared with the original, so they are copied on the way. */
+function setValue(copy: Record<string, WireValue>, [name, ...rest]: Path, value: WireValue): WireObject {
   const key = name as string;
-  return { ...fields, [key]: rest.length === 0 ? value : withValue(fields[key], rest, value) };
+  const inner = copy[key];
+  putOwn(copy, key, rest.length === 0 ? value : setValue(isWireObject(inner) ? { ...inner } : {}, rest, value));
+  return copy;
 }
 
 /** Finds the values that `redactArguments()` hides because they are marked. */

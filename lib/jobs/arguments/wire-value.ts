@@ -218,7 +218,7 @@ function nextLevel(level: number): number {
 }
 
 /** Sets an own property. Assigning to `__proto__` would change the prototype instead. */
-function putOwn<Value>(object: Record<string, Value>, key: string, value: Value): void {
+export function putOwn<Value>(object: Record<string, Value>, key: string, value: Value): void {
   if (key === '__proto__') defineOwn(object, key, value);
   else object[key] = value;
 }
