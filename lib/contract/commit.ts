@@ -1,4 +1,5 @@
 // What a built-in backend offers when it is its own state store (ADR 0039). It is not a public API.
+import { ENCRYPTION_FEATURE } from './envelope.js';
 import type { MergeableLists, PlacedPage, PlacedQuery } from './newest.js';
 import type {
   FailedJobsBackend,
@@ -59,7 +60,7 @@ export interface GrantedClaim {
 }
 
 /** Any other feature in `requires` may keep a job from starting. That list is the last field of a body. */
-export const CLAIMABLE_FEATURES = ['track', 'backoff', 'debounce', 'key', 'steps'];
+export const CLAIMABLE_FEATURES = ['track', 'backoff', 'debounce', 'key', 'steps', ENCRYPTION_FEATURE];
 
 export interface ClaimingOptions extends ReserveOptions {
   readonly claim?: ReserveClaim | undefined;

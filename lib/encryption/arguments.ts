@@ -108,7 +108,11 @@ function purposeOf(paths: readonly Path[]): string {
 function setValue(copy: Record<string, WireValue>, [name, ...rest]: Path, value: WireValue): WireObject {
   const key = name as string;
   const inner = copy[key];
-  putOwn(copy, key, rest.length === 0 ? value : setValue(isWireObject(inner) ? { ...inner } : {}, rest, value));
+  putOwn(
+    copy,
+    key,
+    rest.length === 0 ? value : setValue(isWireObject(inner) ? { ...inner } : {}, rest, value),
+  );
   return copy;
 }
 

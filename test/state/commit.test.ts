@@ -306,8 +306,8 @@ class LeasedJob {
   handle(): void {}
 }
 
-async function push(options: PushOptions = {}, pushed: LeasedJob = new LabelledJob('a')): Promise<string> {
-  const fixture = new FeatureFixture({ jobs: backend, state: backend });
+async function push(options: PushOptions = {}, pushed: LeasedJob = new LabelledJob('a'), features = {}) {
+  const fixture = new FeatureFixture({ jobs: backend, state: backend }, features);
   return (await fixture.queue.push(pushed, { queue, track: true, ...options }))!;
 }
 
@@ -315,11 +315,12 @@ const statusOf = async (id: string) => (await backend.stateStore().read('job', [
 const claim = (): Promise<readonly ClaimedItem[]> => backend.reserve([queue], 20, { claim: CLAIM } as object);
 
 function claims(): void {
-  it.for<[string, PushOptions]>([
+  it.for<[string, PushOptions, object?]>([
     ['tracked', {}],
     ['keyed', { uniqueKey: 'a' }],
-  ])('claims a new %s job with its reserve', async ([, options]) => {
-    const id = await push(options);
+    ['encrypted', {}, { encryption: { keys: [randomBytes(32).toString('base64')] } }],
+  ])('claims a new %s job with its reserve', async ([, options, features]) => {
+    const id = await push(options, new LabelledJob('a'), features);
     const before = JSON.parse((await statusOf(id)).value);
     const [item] = await claim();
     const { version, value, updatedAt } = await statusOf(id);
