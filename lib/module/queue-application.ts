@@ -17,6 +17,7 @@ import {
 import { markedListeners } from '../events/index.js';
 import { DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
 import { describe } from '../internal/describe.js';
+import { InFlight } from '../internal/in-flight.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import {
@@ -80,6 +81,7 @@ export class QueueApplication
   implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
 {
   readonly children: ChildPool;
+  readonly unawaitedPushes = new InFlight();
   /** A testing helper runs the jobs, so they need no worker. */
   isRunByTest = false;
   readonly #moduleRef: ModuleRef;
@@ -89,6 +91,7 @@ export class QueueApplication
   #tableCheck: NodeJS.Timeout | undefined;
   #hookCheck: NodeJS.Timeout | undefined;
   #expectsStart = false;
+  #closing: Promise<void> | undefined;
 
   constructor(moduleRef: ModuleRef, settings: QueueApplicationSettings) {
     super(settings, new Logger('KinetisQueue'), new NestWorkerLogger());
@@ -134,11 +137,16 @@ export class QueueApplication
     this.#hookCheck ??= setTimeout(() => this.#warnOfMissingShutdownHooks(), HOOK_CHECK_DELAY_MS).unref();
   }
 
-  /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
-  beforeApplicationShutdown(): Promise<void> {
+  /** Next, Nest waits for the requests in flight. They may still push, but must not wait for a job that may never run. */
+  beforeApplicationShutdown(): void {
     clearTimeout(this.#tableCheck);
     clearTimeout(this.#hookCheck);
-    return this.closeConnections();
+    for (const connection of this.connections.all()) connection.rejectWaits();
+  }
+
+  /** Call it in the first `onApplicationShutdown`, which is after the last request and before the application's databases close. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.unawaitedPushes.ended().then(() => this.closeConnections()));
   }
 
   override addConnection(connection: QueueConnection): void {

@@ -201,13 +201,18 @@ export class QueueConnection implements ObservedConnection {
     for (const feature of this.features) await feature.recordEnd?.(job, end);
   }
 
-  /** Call this before any backend closes, because a feature may still write to another connection. */
-  async closeFeatures(): Promise<void> {
+  /** Rejects the calls that wait for a job or a batch, now and later. Pushes still work. */
+  rejectWaits(): void {
     this.#state?.close(
       new ConnectionFailed(
         `The connection "${this.name}" was closed while a caller waited for a job or a batch, which is not affected.`,
       ),
     );
+  }
+
+  /** Call this before any backend closes, because a feature may still write to another connection. */
+  async closeFeatures(): Promise<void> {
+    this.rejectWaits();
     await Promise.all(this.features.map((feature) => feature.close?.()));
   }
 

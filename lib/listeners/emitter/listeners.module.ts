@@ -11,6 +11,7 @@ import { ContextIdFactory, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import type { Queue } from '../../api/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
+import type { InFlight } from '../../internal/in-flight.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
 import { hasObservable, type JobDefinition, notSubscribed } from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
@@ -42,7 +43,8 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
   readonly #logger = new Logger('QueuedListeners');
-  readonly #pushes = new Set<Promise<unknown>>();
+  /** The pushes that `emit()` started, which nothing else awaits. */
+  #pushes: InFlight | undefined;
 
   // The tokens are explicit, so that the class works without decorator metadata.
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(ModulesContainer) modules: ModulesContainer) {
@@ -57,6 +59,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
     const listeners = discoverQueuedListeners(this.#modules);
     if (listeners.length === 0) return;
     const hasQueue = this.#isProvided(QueueApplication);
+    if (hasQueue) this.#pushes = this.#moduleRef.get(QueueApplication, { strict: false }).unawaitedPushes;
     // Otherwise KinetisQueueModule logs them.
     if (!hasQueue) for (const warning of listenerWarnings(this.#modules)) this.#logger.warn(warning);
     if (!this.#isProvided(EventEmitter2)) return this.#reportMissingEmitter();
@@ -71,17 +74,9 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
       this.#subscribe(emitter, listener, hasQueue ? listener.definition : null);
   }
 
-  /**
-   * Waits for the pushes that `emit()` started, which nothing else awaits. This module is global, so it is destroyed after
-   * all others. Like Nest, it does not wait for inline listeners.
-   */
+  /** The connections wait for later pushes before they close. Like Nest, nothing waits for inline listeners. */
   async onModuleDestroy(): Promise<void> {
-    while (this.#pushes.size > 0) await Promise.all(this.#pushes);
-  }
-
-  /** Nest 10 destroys this module first, so other modules may have emitted since. The connections close after this. */
-  beforeApplicationShutdown(): Promise<void> {
-    return this.onModuleDestroy();
+    await this.#pushes?.ended();
   }
 
   /** `job` is null if the listener runs inline. */
@@ -95,10 +90,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
       const handled = dispatched
         .catch((error: unknown) => this.#reportFailure(listener, job === null, name, error))
         .catch(() => undefined);
-      if (job !== null) {
-        this.#pushes.add(handled);
-        void handled.finally(() => this.#pushes.delete(handled));
-      }
+      if (job !== null) void this.#pushes?.track(handled);
       return dispatched;
     };
     // oxlint-disable-next-line typescript/no-misused-promises -- emitAsync() awaits it, and a rejection is handled above

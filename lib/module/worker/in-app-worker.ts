@@ -2,6 +2,7 @@ import {
   Inject,
   Module,
   type OnApplicationBootstrap,
+  type OnApplicationShutdown,
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
@@ -28,37 +29,48 @@ import {
 
 const ANYWHERE = { strict: false };
 
-/** Lets every other module start workers in `onModuleInit`. It also drains them on Nest 10, which destroys it first. */
-@Module({})
-class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
-  readonly #moduleRef: ModuleRef;
+/** A module at one end of the hook order. The end that Nest reaches first drains the workers, and later closes the connections. */
+class ApplicationEnd implements OnModuleDestroy, OnApplicationShutdown {
+  protected readonly moduleRef: ModuleRef;
 
+  constructor(moduleRef: ModuleRef) {
+    this.moduleRef = moduleRef;
+  }
+
+  onModuleDestroy(): Promise<void> {
+    return this.moduleRef.get(QueueApplication, ANYWHERE).workers.stop();
+  }
+
+  onApplicationShutdown(): Promise<void> {
+    return this.moduleRef.get(QueueApplication, ANYWHERE).close();
+  }
+}
+
+/** Lets every other module start workers in `onModuleInit`. Nest 10 also shuts it down first. */
+@Module({})
+class InAppWorkerFarthestModule extends ApplicationEnd implements OnModuleInit {
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
-    this.#moduleRef = moduleRef;
+    super(moduleRef);
     setDistance(moduleRef, InAppWorkerFarthestModule, FARTHEST);
   }
 
   onModuleInit(): void {
-    const application = this.#moduleRef.get(QueueApplication, ANYWHERE);
-    if (isIsolatedProcess() && this.#moduleRef.get(HttpAdapterHost, ANYWHERE).httpAdapter)
+    const application = this.moduleRef.get(QueueApplication, ANYWHERE);
+    if (isIsolatedProcess() && this.moduleRef.get(HttpAdapterHost, ANYWHERE).httpAdapter)
       throw invalid(
         'the entry file for isolated jobs starts a web server. Set isolation.entry to a file that only calls runWorker().',
       );
     application.workers.open(() => this.#addDeclared(application));
   }
 
-  onModuleDestroy(): Promise<void> {
-    return this.#moduleRef.get(QueueApplication, ANYWHERE).workers.stop();
-  }
-
   #addDeclared(application: QueueApplication): void {
     const worker = application.workerOption;
-    if (isWorkerProcess(this.#moduleRef.get(ModulesContainer, ANYWHERE))) {
+    if (isWorkerProcess(this.moduleRef.get(ModulesContainer, ANYWHERE))) {
       if (worker)
         new NestWorkerLogger().debug(
           'The in-app worker is not started, because this process is already a worker.',
         );
-      this.#moduleRef.get<AddWorkers>(ADD_PROCESS_WORKERS, ANYWHERE)(application);
+      this.moduleRef.get<AddWorkers>(ADD_PROCESS_WORKERS, ANYWHERE)(application);
     } else if (worker === false) {
       application.workers.isConfigured = true;
     } else if (worker !== undefined) {
@@ -73,28 +85,22 @@ class InAppWorkerFarthestModule implements OnModuleInit, OnModuleDestroy {
  * before any is destroyed.
  */
 @Module({ imports: [HookOrderProbeModule, InAppWorkerFarthestModule] })
-export class InAppWorkerModule implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
-  readonly #moduleRef: ModuleRef;
-
+export class InAppWorkerModule extends ApplicationEnd implements OnModuleInit, OnApplicationBootstrap {
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
-    this.#moduleRef = moduleRef;
+    super(moduleRef);
     setDistance(moduleRef, InAppWorkerModule, BEFORE_ALL_OTHERS);
   }
 
   onModuleInit(): void {
-    this.#moduleRef.get(HookOrderProbeModule, ANYWHERE).assertComesLater();
+    this.moduleRef.get(HookOrderProbeModule, ANYWHERE).assertComesLater();
   }
 
   /** A worker process starts them itself, after its `configure` option. */
   onApplicationBootstrap(): void {
-    if (isWorkerProcess(this.#moduleRef.get(ModulesContainer, ANYWHERE))) return;
-    const application = this.#moduleRef.get(QueueApplication, ANYWHERE);
+    if (isWorkerProcess(this.moduleRef.get(ModulesContainer, ANYWHERE))) return;
+    const application = this.moduleRef.get(QueueApplication, ANYWHERE);
     application.workers.start();
     if (application.hasWorkerOption && application.workers.runsJobs) warnOfUnservedInApp(application);
-  }
-
-  onModuleDestroy(): Promise<void> {
-    return this.#moduleRef.get(QueueApplication, ANYWHERE).workers.stop();
   }
 }
 
