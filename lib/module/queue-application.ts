@@ -17,7 +17,6 @@ import {
 import { markedListeners } from '../events/index.js';
 import { DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
 import { describe } from '../internal/describe.js';
-import { InFlight } from '../internal/in-flight.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import {
@@ -81,7 +80,8 @@ export class QueueApplication
   implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
 {
   readonly children: ChildPool;
-  readonly unawaitedPushes = new InFlight();
+  /** The work that must end before the connections close. */
+  beforeClose = (): Promise<void> => Promise.resolve();
   /** A testing helper runs the jobs, so they need no worker. */
   isRunByTest = false;
   readonly #moduleRef: ModuleRef;
@@ -146,7 +146,7 @@ export class QueueApplication
 
   /** Call it in the first `onApplicationShutdown`, which is after the last request and before the application's databases close. */
   close(): Promise<void> {
-    return (this.#closing ??= this.unawaitedPushes.ended().then(() => this.closeConnections()));
+    return (this.#closing ??= this.beforeClose().then(() => this.closeConnections()));
   }
 
   override addConnection(connection: QueueConnection): void {

@@ -203,11 +203,11 @@ export class QueueConnection implements ObservedConnection {
 
   /** Rejects the calls that wait for a job or a batch, now and later. Pushes still work. */
   rejectWaits(): void {
-    this.#state?.close(
-      new ConnectionFailed(
-        `The connection "${this.name}" was closed while a caller waited for a job or a batch, which is not affected.`,
-      ),
+    const reason = new ConnectionFailed(
+      `The connection "${this.name}" was closed while a caller waited for a job or a batch, which is not affected.`,
     );
+    this.#state?.close(reason);
+    this.#receiver.rejectPops(reason);
   }
 
   /** Call this before any backend closes, because a feature may still write to another connection. */
@@ -303,8 +303,7 @@ export class QueueConnection implements ObservedConnection {
     signal: AbortSignal,
   ): Promise<QueuedJob | null> {
     const timeoutMs = this.checkPoll('pop()', timeoutSeconds, queues);
-    const { items } = await this.next(queues, { limit: 1, timeoutMs, signal });
-    const [item = null] = items;
+    const item = await this.#receiver.pop(queues, timeoutMs, signal);
     if (item === null || item instanceof QueuedJob) return item;
     // If a malformed item could not be removed, the server's error is the more urgent one.
     throw item instanceof MalformedJobSettledException ? (item.settlementError ?? item) : item;

@@ -85,6 +85,9 @@ export class Receiver {
   readonly #warn: (message: string) => void;
   /** The serials at which jobs were moved to their groups, by id. */
   readonly #regrouped = new Map<string, number>();
+  /** The functions that end the running calls of `pop()`. */
+  readonly #pops = new Set<() => void>();
+  #closeReason: Error | null = null;
   #dropsGroups = false;
 
   constructor(backend: QueueBackend, keyring: Keyring, warn: (message: string) => void) {
@@ -119,6 +122,34 @@ export class Receiver {
       if (isRepeated && requestedAt >= deadline - EARLY_TIMER_MS) break;
     }
     return { items: [], requestedAt };
+  }
+
+  /** Polls for one item on behalf of the application. Returns null if the timeout ends or the signal aborts. */
+  async pop(
+    queues: readonly string[],
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<ReserveResult | null> {
+    // In Node 20, AbortSignal.any() would leave a reference in a long-lived signal for each call.
+    const ended = new AbortController();
+    const end = (): void => ended.abort();
+    if (signal.aborted || this.#closeReason !== null) end();
+    signal.addEventListener('abort', end);
+    this.#pops.add(end);
+    try {
+      const { items } = await this.poll(queues, { limit: 1, timeoutMs, signal: ended.signal });
+      if (items.length === 0 && this.#closeReason !== null && !signal.aborted) throw this.#closeReason;
+      return items[0] ?? null;
+    } finally {
+      signal.removeEventListener('abort', end);
+      this.#pops.delete(end);
+    }
+  }
+
+  /** Rejects the calls of `pop()`, now and later. One that has already reserved an item still returns it. */
+  rejectPops(reason: Error): void {
+    this.#closeReason = reason;
+    for (const end of this.#pops) end();
   }
 
   /** Waits once for work, without a reserve. Only a backend whose wait receives returns items. */

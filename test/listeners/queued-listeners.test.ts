@@ -310,11 +310,11 @@ describe('sensitive values', () => {
 });
 
 describe('closing', () => {
-  it('waits for the pushes that emit() began', async () => {
+  it('waits for the pushes that emit() began, and for those that follow at once', async () => {
     const held = memory();
     let release: () => void = () => undefined;
     const gate = new Promise<void>((resolve) => (release = resolve));
-    let stored = false;
+    let stored = 0;
     const { emitter, app } = await open([Mails], {
       worker: false,
       connections: {
@@ -323,20 +323,23 @@ describe('closing', () => {
           const store = backend.store.bind(backend);
           return Object.assign(backend, {
             store: async (...args: Parameters<typeof store>) => {
-              await gate;
+              await gate.then(() => new Promise(setImmediate));
               const outcomes = await store(...args);
-              stored = true;
+              stored += 1;
               return outcomes;
             },
           });
         },
       },
     });
-    emitter.emit('user.registered', new UserRegistered(1, 'a@b.c', AT));
+    void (async () => {
+      for (let id = 1; id <= 5; id++)
+        await emitter.emitAsync('user.registered', new UserRegistered(id, 'a@b.c', AT));
+    })();
     const closing = app.close();
     setImmediate(release);
     await closing;
     running = null;
-    expect(stored).toBe(true);
+    expect(stored).toBe(5);
   });
 });

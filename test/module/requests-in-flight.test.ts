@@ -5,7 +5,7 @@ import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Test } from '@nestjs/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent } from '../../lib/event-emitter.js';
-import { defineJob, KinetisQueueModule, memory, Queue } from '../../lib/index.js';
+import { defineJob, KinetisQueueModule, memory, Queue, QueueConsumer } from '../../lib/index.js';
 import { deferred } from '../support/eventually.js';
 import { LogLines } from '../support/log-lines.js';
 
@@ -29,6 +29,7 @@ async function shutDownDuring(action: string) {
       const id = what === 'wait' ? await this.queue.push(new Invoice({})) : undefined;
       arrived.resolve();
       if (id !== undefined) return this.queue.job(id).result();
+      if (what === 'pop') return new QueueConsumer(this.queue).pop(0, ['empty']);
       await draining.promise;
       return what === 'emit' ? this.emitter.emit('order.created') : this.queue.push(new Invoice({}));
     }
@@ -101,6 +102,9 @@ test.each(['push', 'emit'])(
   },
 );
 
-test('a request that waits for a job does not hold up the shutdown', async () => {
-  expect(await shutDownDuring('wait')).toMatchObject({ status: 500 });
-});
+test.each(['wait', 'pop'])(
+  'a request that waits for a job does not hold up the shutdown (%s)',
+  async (action) => {
+    expect(await shutDownDuring(action)).toMatchObject({ status: 500 });
+  },
+);

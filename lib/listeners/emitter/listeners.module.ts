@@ -11,7 +11,6 @@ import { ContextIdFactory, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import type { Queue } from '../../api/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
-import type { InFlight } from '../../internal/in-flight.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
 import { hasObservable, type JobDefinition, notSubscribed } from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
@@ -43,8 +42,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
   readonly #logger = new Logger('QueuedListeners');
-  /** The pushes that `emit()` started, which nothing else awaits. */
-  #pushes: InFlight | undefined;
+  readonly #pushes = new Set<Promise<unknown>>();
 
   // The tokens are explicit, so that the class works without decorator metadata.
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(ModulesContainer) modules: ModulesContainer) {
@@ -59,7 +57,9 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
     const listeners = discoverQueuedListeners(this.#modules);
     if (listeners.length === 0) return;
     const hasQueue = this.#isProvided(QueueApplication);
-    if (hasQueue) this.#pushes = this.#moduleRef.get(QueueApplication, { strict: false }).unawaitedPushes;
+    // Requests in flight may emit after this module was destroyed. So may other modules on Nest 10, which destroys it first.
+    if (hasQueue)
+      this.#moduleRef.get(QueueApplication, { strict: false }).beforeClose = () => this.onModuleDestroy();
     // Otherwise KinetisQueueModule logs them.
     if (!hasQueue) for (const warning of listenerWarnings(this.#modules)) this.#logger.warn(warning);
     if (!this.#isProvided(EventEmitter2)) return this.#reportMissingEmitter();
@@ -74,9 +74,12 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
       this.#subscribe(emitter, listener, hasQueue ? listener.definition : null);
   }
 
-  /** The connections wait for later pushes before they close. Like Nest, nothing waits for inline listeners. */
+  /**
+   * Waits for the pushes that `emit()` started, which nothing else awaits. This module is global, so it is destroyed after
+   * all others. Like Nest, it does not wait for inline listeners.
+   */
   async onModuleDestroy(): Promise<void> {
-    await this.#pushes?.ended();
+    while (this.#pushes.size > 0) await Promise.all(this.#pushes);
   }
 
   /** `job` is null if the listener runs inline. */
@@ -90,7 +93,10 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
       const handled = dispatched
         .catch((error: unknown) => this.#reportFailure(listener, job === null, name, error))
         .catch(() => undefined);
-      if (job !== null) void this.#pushes?.track(handled);
+      if (job !== null) {
+        this.#pushes.add(handled);
+        void handled.finally(() => this.#pushes.delete(handled));
+      }
       return dispatched;
     };
     // oxlint-disable-next-line typescript/no-misused-promises -- emitAsync() awaits it, and a rejection is handled above
