@@ -42,6 +42,7 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
     expect(code).toBe(69);
     expect(findings).toMatchObject([
       { topic: 'connection' },
+      { topic: 'encryption' },
       {
         topic: 'server',
         level: 'problem',
