@@ -376,8 +376,11 @@ export class Ledger {
     if (this.lostRetryToDeletion(job)) return true;
     // A schedule repeats the push of a killed worker, and one that meets its key never reaches the queue.
     const isRepeated = ['schedule', 'key', 'kill'].every((tag) => job.tags.has(tag));
+    // A job that has succeeded is listed as failed if the backend rejects the next job of its chain. A retry sends it again.
+    const isRetriedForNext = () =>
+      this.had(job, /^retry/) && this.jobs.some((next) => next.previous === job && next.tags.has('reject'));
     return (
-      (job.tags.has('copy') || job.tags.has('late-request') || isRepeated) &&
+      (job.tags.has('copy') || job.tags.has('late-request') || isRepeated || isRetriedForNext()) &&
       (this.settings.history || job.tags.has('auto-remove') || this.had(job, /^remove/))
     );
   }
