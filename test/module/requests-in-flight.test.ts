@@ -47,7 +47,9 @@ async function shutDownDuring(action: string) {
   }
 
   @Module({})
-  class Database extends GlobalDatabase {}
+  class Database {
+    onApplicationShutdown = () => void events.push('database closed');
+  }
 
   const serverClosed = deferred<unknown>();
   const observed = async (context) => {
