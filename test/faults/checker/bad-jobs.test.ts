@@ -16,6 +16,15 @@ it("rejects a feature's job that fails at the crash limit", () => {
   expect(run.write('worker-1', { kind: 'run-crash-limit', id: 'a' }).broken()).toEqual(['neighbour-failed']);
 });
 
+it.each([
+  [1.4, []],
+  [0.5, ['unexplained-duplicate']],
+])('allows for the part of a lease in which a job has waited for its child (%d s)', (seconds, broken) => {
+  const run = twoDone().write('worker-1', { kind: 'start', job: 0, id: 'id-0', attempt: 1, child: 7 });
+  run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
+  expect(run.pass(seconds).deliver('worker-2', 0, 2).broken()).toEqual(broken);
+});
+
 it('rejects a child that outlives its worker', () => {
   const run = twoDone().deliver('worker-1', 0).write('run', { kind: 'orphan', child: 7 });
   expect(run.broken()).toEqual(['orphan']);

@@ -48,7 +48,7 @@ export function interruptedCopies(evidence: Evidence, later: Delivery): number {
 }
 
 function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {
-  const waitedUs = evidence.facts.jobsWait === true ? leaseUs(evidence) : 0;
+  const waitedUs = mayHaveWaited(evidence, earlier) ? leaseUs(evidence) : 0;
   const early = Math.min(earlier.fromUs, later.fromUs) - waitedUs - LATE_US;
   const late = Math.max(earlier.fromUs, later.fromUs);
   const hits = evidence.faults.filter(
@@ -73,9 +73,14 @@ function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Deliv
   return null;
 }
 
+/** Whether a lease may have begun well before its handler, because the job has waited for a slot or for a child process. */
+function mayHaveWaited({ facts }: Evidence, { start }: Delivery): boolean {
+  return facts.jobsWait === true || start?.child !== undefined;
+}
+
 /** How much of a lease is certainly left when its handler starts. A fault may have kept a waiting job from being renewed. */
 function leaseLeftUs(evidence: Evidence, delivery: Delivery, hits: readonly FaultSpan[]): number {
-  if (evidence.facts.jobsWait !== true) return leaseUs(evidence);
+  if (!mayHaveWaited(evidence, delivery)) return leaseUs(evidence);
   const before = hits.filter(({ fromUs }) => fromUs < delivery.fromUs);
   if (before.some((span) => endsLease(span, delivery))) return 0;
   const unrenewedUs = Math.max(0, ...before.map(({ fromUs }) => delivery.fromUs - fromUs));
