@@ -5,7 +5,8 @@ import { newJob, type NewJobFields, openBackend } from '../../support/sql/files.
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { describeOnEachServer, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
 
-const DEAD_ROWS = 20_000;
+/** MySQL and MariaDB report only the time of a scan, and a fast machine passes 20,000 dead rows too quickly to count as slow. */
+const DEAD_ROWS = 60_000;
 
 const numbered = (count: number, from = 0) => Array.from({ length: count }, (_, index) => `${from + index}`);
 const bodiesOf = (items) => items.map(({ body }) => body);
