@@ -209,6 +209,20 @@ test.each(HEALTHY)('nothing is raised for %s', async (_, happen) => {
   expect(await concernsOf(staged)).toEqual([]);
 });
 
+test.each([true, false])(
+  'a postponed job is reported when it has just become due, but not long after (monitoring: %s)',
+  async (monitoring) => {
+    const staged = await stage({ monitoring });
+    const causes = async () => (await concernsOf(staged)).map(({ cause }) => cause);
+    await staged.queue.push(new (defineJob('OldName'))({}), staged.here);
+    await (await staged.work(0.5)).stop();
+    await pass(3);
+    expect(await causes()).toContain('unknown-class');
+    await pass(70);
+    expect(await causes()).toEqual(['no-worker']);
+  },
+);
+
 test('an outage of the state store is a finding, and hides no backlog', async () => {
   const { site, push } = await stage();
   await push('0');

@@ -13,6 +13,8 @@ import { countedRetries, deferrals, storedRetries } from './retries.js';
 
 const DEPLOY = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
 const POSTPONING_ERRORS = [NOT_REBUILT.name, MissingEncryptionKeyException.name];
+/** A postponed job is often ready, until a worker polls again. One that has been ready for longer waits for another reason. */
+const JUST_DUE_SECONDS = 5;
 const OWN_QUEUES =
   'If services with different classes share this queue, give each service a queue of its own';
 
@@ -29,6 +31,8 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
       (state) => counts[state] === null || counts[state],
     );
     const jobs = await firstJobs(connection, queue, states);
+    const isJustDue = (counts.oldestReadySeconds ?? Infinity) < JUST_DUE_SECONDS;
+    const due = isJustDue ? await firstJobs(connection, queue, ['ready']) : [];
     const history = histories.find((each) => each.queue === queue);
     const seen: Observed = {
       connection,
@@ -43,7 +47,7 @@ export async function checkFailures(scope: Scope): Promise<HealthFinding[]> {
     const retries = worstOf([await countedRetries(seen), storedRetries(seen)]);
     const isOneIncident = errorKindOf(failures) === errorKindOf(retries);
     findings.push(
-      unknownClass(seen, jobs.find(isPostponed), fleet?.workers ?? []),
+      unknownClass(seen, [...jobs, ...due].find(isPostponed), fleet?.workers ?? []),
       ...(isOneIncident ? [worstOf([failures, retries])] : [failures, retries]),
       deferrals(seen),
     );
