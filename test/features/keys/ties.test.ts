@@ -1,3 +1,4 @@
+// @module-tag fast
 // Calls on one key that overlap, without any failure.
 import { describe, expect, it } from 'vitest';
 import { endsWithin } from '../../../lib/internal/deadline.js';
