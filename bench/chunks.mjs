@@ -26,7 +26,7 @@ async function jobsPerSecond(library, concurrency) {
   const where = await testbed.fresh(library);
   const child = await LibraryProcess.start(library, where);
   try {
-    const count = await child.ask('fill', { least: BACKLOG, count: BACKLOG, ms: 0 });
+    const count = await child.ask('fill', { count: BACKLOG });
     await testbed.filled();
     return (await child.ask('drain', { concurrency, count, warmMs: 1_000, ms: 2_000 })).perSecond;
   } finally {

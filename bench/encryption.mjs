@@ -28,7 +28,7 @@ const contenders = Object.entries({
 async function cpuMicrosPerJob(library, concurrency, backlog) {
   const child = await LibraryProcess.start(library, await testbed.fresh(library));
   try {
-    const count = await child.ask('fill', { least: backlog, count: backlog, ms: 0 });
+    const count = await child.ask('fill', { count: backlog });
     return (await child.ask('drain', { concurrency, count, warmMs: 1_500, ms: 1_500 })).cpuMicrosPerJob;
   } finally {
     await child.kill();

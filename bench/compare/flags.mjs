@@ -1,26 +1,33 @@
 // Parses the command line of compare.mjs. Invalid input exits with code 64.
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { comparisons, HEADLINE_BACKENDS } from './libraries.mjs';
+import { comparisons } from './libraries.mjs';
 import { PAYLOAD_BYTES } from './payload.mjs';
 import { arePeersInstalled, INSTALL_PEERS } from './peers.mjs';
 import { scenarios } from './scenarios.mjs';
 
-const WARM_UP_MS = 250;
+/** Each round opens the library again, and this much of its start does not count. */
+const START_MS = 250;
+/** The default, and the least for the performance page. */
+const FULL = { rounds: 5, seconds: 2 };
 const names = Object.keys(comparisons);
 const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
                   ${Object.keys(scenarios).join(', ')}
   --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
-  --rounds=3      How often each measurement is taken.
-  --seconds=0.5   The seconds that count, after a warm-up. A drain on Redis or PostgreSQL, or with prefetch, counts twice as long.
+  --baseline=<folder>  Also measures each setup of this package in another checkout, whose library must be built.
+  --rounds=${FULL.rounds}      How often each measurement is taken.
+  --seconds=${FULL.seconds}     The seconds that count in each round.
   --write-docs    Saves the results in docs/performance/, and updates the performance page and the README.
   --remake-docs   Updates the same pages from the saved results, without measuring.`;
 
 const options = {
   only: { type: 'string' },
   libraries: { type: 'string' },
-  rounds: { type: 'string', default: '3' },
-  seconds: { type: 'string', default: '0.5' },
+  baseline: { type: 'string' },
+  rounds: { type: 'string', default: String(FULL.rounds) },
+  seconds: { type: 'string', default: String(FULL.seconds) },
   'write-docs': { type: 'boolean' },
   'remake-docs': { type: 'boolean' },
   help: { type: 'boolean' },
@@ -52,14 +59,13 @@ function librariesOf(list, backends) {
   return named;
 }
 
-function checkIsWhole({ only, libraries }, backends) {
-  if (only !== undefined || libraries !== undefined)
-    refuse('The page shows whole comparisons, so --write-docs cannot be used with --only or --libraries.');
-  const isNamed = (backend) => backends.includes(backend);
-  if (HEADLINE_BACKENDS.some(isNamed) && !HEADLINE_BACKENDS.every(isNamed))
+function checkIsWhole({ only, libraries, baseline, rounds, seconds }) {
+  if ((only ?? libraries ?? baseline) !== undefined)
     refuse(
-      `The README's figures come from one run, so --write-docs needs ${HEADLINE_BACKENDS.join(' and ')} together.`,
+      'The page shows whole comparisons, so --write-docs cannot be used with --only, --libraries or --baseline.',
     );
+  if (rounds < FULL.rounds || seconds < FULL.seconds)
+    refuse(`--write-docs needs at least ${FULL.rounds} rounds of ${FULL.seconds} seconds.`);
 }
 
 export function readFlags() {
@@ -75,14 +81,19 @@ export function readFlags() {
   for (const name of ['rounds', 'seconds']) {
     if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
-  if (flags['write-docs']) checkIsWhole(flags, backends);
+  if (flags['write-docs']) checkIsWhole(flags);
+  if (flags.baseline !== undefined && !existsSync(join(flags.baseline, 'dist/lib/index.js')))
+    refuse(`The library in ${flags.baseline} is not built. Run \`npm ci && npm run build:lib\` there.`);
   if (!arePeersInstalled(backends)) refuse(INSTALL_PEERS);
   return {
     backends,
     named: librariesOf(flags.libraries, backends),
-    only: flags.only?.split(',').flatMap(scenariosOf) ?? Object.keys(scenarios),
+    baseline: flags.baseline,
+    only:
+      flags.only?.split(',').flatMap(scenariosOf) ??
+      Object.keys(scenarios).filter((name) => !scenarios[name].isOptional),
     rounds: Number(flags.rounds),
-    effort: { warmMs: WARM_UP_MS, ms: flags.seconds * 1_000, bytes: PAYLOAD_BYTES },
+    effort: { warmMs: START_MS, ms: flags.seconds * 1_000, bytes: PAYLOAD_BYTES },
     writeDocs: flags['write-docs'],
   };
 }

@@ -6,15 +6,19 @@
 // - Libraries with the same `process` are setups of one library, and they share a warmed-up process.
 // - A library with `keepsJobs` keeps the status of each finished job.
 // - A library with `isOptional` is measured only if --libraries names it.
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 const PUSHES = ['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'];
-const ALL_DRAINS = [...DRAINS, 'slowHandler', 'slowNetwork'];
-const PEER = [...ALL_DRAINS, ...PUSHES, 'latency', 'idle'];
+const PRODUCERS = ['producers.busy', 'producers.slow'];
+const PEER = [...DRAINS, 'slowHandler', 'slowNetwork', ...PUSHES, ...PRODUCERS, 'latency', 'idle'];
 /** The measurements of a library that keeps the status of each job. */
-const KEPT = [...DRAINS, 'enqueue.one', 'enqueue.bulk'];
-export const KEPT_COLUMNS = [...KEPT, 'result'];
+const KEPT = [...DRAINS, ...PUSHES, ...PRODUCERS, 'result'];
+/** The measurements of our BullMQ classes, and of the native jobs that they are compared with. */
+const OF_CLASSES = [...DRAINS, 'enqueue.one', 'enqueue.bulk'];
+/** With a prefetch, the concurrency hardly matters. */
+const PREFETCHING = ['drain.c10', 'slowNetwork'];
 /** Both this package and Graphile Worker may prefetch this many jobs. */
 const PREFETCH = 500;
 
@@ -42,35 +46,43 @@ const bare = peer('mariadb', 'bare', 'Bare client', {
   kind: 'bare',
   package: undefined,
   only: [...DRAINS, ...PUSHES],
+  isOptional: true,
 });
 
 const ours = [
   setup('ours', {}, PEER, { title: 'Kinetis Queue' }),
-  setup('three-queues', { queues: 3 }, ['turns.c10', 'turns.c100', 'latency']),
-  setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues' }),
+  setup('three-queues', { queues: 3 }, ['turns.c10', 'turns.c100', 'latency'], { isOptional: true }),
+  setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues', isOptional: true }),
 ];
-const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
+/** The same as "ours" in other processes, which shows how large a ratio can get by chance. It comes last in a list. */
+const control = setup('control', {}, ['drain.c10', 'enqueue.one'], { process: 'control' });
+const prefetch = setup('prefetch', { prefetch: PREFETCH }, PREFETCHING, {
   title: 'with prefetch',
   process: 'prefetch',
 });
-const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob']);
-const tracked = setup('tracked', { tracked: true }, KEPT_COLUMNS, {
+const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob'], { isOptional: true });
+const tracked = setup('tracked', { tracked: true }, KEPT, {
   title: 'Kinetis Queue',
   process: 'tracked',
   keepsJobs: true,
 });
-const classes = setup('classes', { removes: true }, KEPT, {
+const classes = setup('classes', { removes: true }, OF_CLASSES, {
   title: 'Our BullMQ classes',
   driver: driverAt('bullmq-program'),
   process: 'classes',
 });
 /** The classes keep the data of a finished job, so the native jobs that they are compared with do too. */
 const keptAlike = [
-  setup('tracked-with-data', { tracked: true, keepsData: true }, KEPT, { process: 'tracked' }),
-  setup('tracked-with-key', { tracked: true, keepsData: true, keyed: true }, KEPT, { process: 'tracked' }),
+  setup('tracked-with-data', { tracked: true, keepsData: true }, OF_CLASSES, { process: 'tracked' }),
+  setup('tracked-with-key', { tracked: true, keepsData: true, keyed: true }, OF_CLASSES, {
+    process: 'tracked',
+  }),
   { ...classes, name: 'classes-with-id', title: undefined, options: { removes: false, keyed: true } },
 ].map((library) => ({ ...library, isOptional: true }));
-const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
+const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], {
+  process: 'request-scoped',
+  isOptional: true,
+});
 
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
 export const node24 = fileURLToPath(new URL('../runtime/node_modules/node/bin/node', import.meta.url));
@@ -95,10 +107,15 @@ export const comparisons = {
         against: 'tracked',
         name: 'bullmq-keeping-jobs',
         options: { keepsJobs: true },
-        only: KEPT_COLUMNS,
+        only: KEPT,
       }),
-      peer('redis', 'nestjs-bullmq', undefined, { package: undefined, only: ['drain.c100'] }),
+      peer('redis', 'nestjs-bullmq', undefined, {
+        package: undefined,
+        only: ['drain.c10'],
+        isOptional: true,
+      }),
       hundredQueues,
+      control,
     ],
   },
   postgres: {
@@ -112,22 +129,23 @@ export const comparisons = {
         name: 'graphile-local-queue',
         process: 'graphile-local-queue',
         options: { localQueue: PREFETCH },
-        only: ALL_DRAINS,
+        only: PREFETCHING,
         against: 'prefetch',
       }),
       peer('postgres', 'graphile-worker', 'Graphile Worker'),
       peer('postgres', 'bullmq-postgres', 'BullMQ', { package: 'bullmq' }),
-      peer('postgres', 'pg-boss', 'pg-boss', { keepsJobs: true, against: 'tracked' }),
+      peer('postgres', 'pg-boss', 'pg-boss', { keepsJobs: true, against: 'tracked', only: KEPT }),
       hundredQueues,
+      control,
     ],
   },
   mariadb: {
     title: 'MariaDB',
-    libraries: [...ours, prefetch, hundredQueues, bare],
+    libraries: [...ours, tracked, prefetch, hundredQueues, bare, control],
   },
   sqlite: {
     title: 'SQLite',
-    libraries: [...ours, prefetch, peer('sqlite', 'plainjob', 'plainjob')],
+    libraries: [...ours, tracked, prefetch, peer('sqlite', 'plainjob', 'plainjob'), control],
   },
   rabbitmq: {
     title: 'RabbitMQ',
@@ -135,15 +153,36 @@ export const comparisons = {
       ...ours,
       prefetch,
       peer('rabbitmq', 'golevelup', 'golevelup', { package: '@golevelup/nestjs-rabbitmq' }),
+      control,
     ],
   },
   sqs: {
     title: 'Emulated SQS',
     needsNode24: true,
-    libraries: [...ours, peer('sqs', 'sqs-consumer', 'sqs-consumer')],
+    libraries: [...ours, peer('sqs', 'sqs-consumer', 'sqs-consumer'), control],
   },
-  memory: { title: 'Memory', libraries: [...ours, scoped] },
+  memory: { title: 'Memory', libraries: [...ours, scoped, control] },
 };
+
+/** The name of a setup when it runs on the checkout that --baseline names. */
+export const onBaseline = (name) => `${name}@baseline`;
+
+/** Returns the libraries of a run. With a baseline, each setup of this package is followed by that of the other checkout. */
+export function librariesOn(backend, named, baseline) {
+  const chosen = comparisons[backend].libraries.filter(
+    ({ name, isOptional }) => named?.includes(name) ?? !isOptional,
+  );
+  if (baseline === undefined) return chosen;
+  const baselineDrivers = pathToFileURL(join(baseline, 'bench/compare/drivers/'));
+  return chosen.flatMap((library) => {
+    if (library.kind !== 'ours' || library === control) return library;
+    const driver = new URL(library.driver.split('/').at(-1), baselineDrivers).href;
+    return [
+      library,
+      { ...library, name: onBaseline(library.name), process: onBaseline(library.process), driver },
+    ];
+  });
+}
 
 /** The queues that a worker watches. All jobs are on the last one. */
 export const queueNames = (count = 1) => [

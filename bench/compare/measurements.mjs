@@ -18,13 +18,13 @@ function close(library) {
   return closings.get(library);
 }
 
-/** Pushes for `ms`, after a warm-up of `warmMs`. */
-async function pushFor({ push, loops, step, warmMs, ms }) {
+/** Returns the rate of the pushes in the `ms` that follow `warmMs`. It stops early after `mostJobs`. */
+async function pushFor({ push, loops, step, warmMs, ms, mostJobs = Infinity }) {
   const start = now();
   let [counted, from, until] = [0, 0, 0];
   let n = 0;
   const loop = async () => {
-    while (until === 0 || now() < until) {
+    while (n < mostJobs && (until === 0 || now() < until)) {
       await push(n, step);
       n += step;
       const at = now();
@@ -37,20 +37,30 @@ async function pushFor({ push, loops, step, warmMs, ms }) {
 }
 
 export const measurements = {
-  async enqueue(library, { mode, warmMs, ms }) {
+  async enqueue(library, { mode, ...effort }) {
     const one = (n) => library.push(payloadOf(n));
-    if (mode === 'one') return pushFor({ push: one, loops: 1, step: 1, warmMs, ms });
-    if (mode === 'inFlight100') return pushFor({ push: one, loops: 100, step: 1, warmMs, ms });
+    if (mode === 'one') return pushFor({ push: one, loops: 1, step: 1, ...effort });
+    if (mode === 'inFlight100') return pushFor({ push: one, loops: 100, step: 1, ...effort });
     const many = (n, step) => library.pushMany(payloads(n, step));
-    return pushFor({ push: many, loops: 1, step: BULK, warmMs, ms });
+    return pushFor({ push: many, loops: 1, step: BULK, ...effort });
   },
 
-  /** Pushes `count` jobs, or as many as it can in `ms`, but at least `least`. Returns their number. */
-  async fill(library, { least, count, ms }) {
-    const until = now() + ms;
+  /** Pushes single jobs 10 to 20 ms apart, so that each notifies the workers. Returns the milliseconds of each push. */
+  async pushSlowly(library, { warmMs, ms }) {
+    const [start, durations] = [now(), []];
+    while (now() < start + warmMs + ms) {
+      await pause(10 + Math.random() * 10);
+      const from = now();
+      await library.push(payloadOf(0));
+      if (from >= start + warmMs) durations.push(now() - from);
+    }
+    return durations;
+  },
+
+  /** Pushes at least `count` jobs, and returns their number. */
+  async fill(library, { count }) {
     let pushed = 0;
-    for (; pushed < least || (pushed < count && now() < until); pushed += BULK)
-      await library.pushMany(payloads(pushed, BULK));
+    for (; pushed < count; pushed += BULK) await library.pushMany(payloads(pushed, BULK));
     return pushed;
   },
 
@@ -84,6 +94,7 @@ export const measurements = {
     const counted = to.jobs - from.jobs;
     return {
       jobs,
+      hasRunOut: to.at - from.at < ms,
       perSecond: (counted / (to.at - from.at)) * 1_000,
       cpuMicrosPerJob: (to.cpu.user + to.cpu.system) / counted,
       rssMb,

@@ -1,5 +1,6 @@
 // Formats results for the terminal.
-import { figureIn, numberText, spreadText } from './figures.mjs';
+import { figureIn, numberText, ratioIn, spreadText } from './figures.mjs';
+import { onBaseline } from './libraries.mjs';
 import { checkTargets } from './targets.mjs';
 
 /** Aligns rows in columns. The first `left` columns are aligned to the left. */
@@ -8,6 +9,16 @@ export function columns(rows, left = 1) {
   const line = (row) =>
     row.map((cell, n) => (n < left ? cell.padEnd(widths[n]) : cell.padStart(widths[n]))).join('  ');
   return rows.map((row) => line(row).trimEnd()).join('\n');
+}
+
+/** The ratios of this package to its control and to the baseline. */
+function selfRatiosOf(result) {
+  const rows = Object.entries(result.figures).flatMap(([name, byLibrary]) =>
+    [['ours', 'control'], ...Object.keys(byLibrary).map((library) => [library, onBaseline(library)])]
+      .filter((pair) => pair.every((library) => library in byLibrary))
+      .map((pair) => [`${name}: ${pair.join(' ÷ ')}`, spreadText(ratioIn(result, name, ...pair))]),
+  );
+  return rows.length === 0 ? [] : ['', columns(rows)];
 }
 
 export function reportOf(result) {
@@ -20,6 +31,7 @@ export function reportOf(result) {
   return [
     `\n${result.server}; Node ${result.node}; ${result.machine}; ${result.seconds} s`,
     columns([['', ...names.map((name) => name.replace('enqueue.', ''))], ...rows]),
+    ...selfRatiosOf(result),
     ...result.failures.map(({ library, measurement }) => `FAILED: ${library} in ${measurement}`),
   ].join('\n');
 }

@@ -3,34 +3,24 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
-import { comparisons, node24 } from './libraries.mjs';
+import { comparisons, librariesOn, node24 } from './libraries.mjs';
 import { LibraryProcess, within } from './process.mjs';
-import { scenarios, warmUp } from './scenarios.mjs';
+import { scenarios } from './scenarios.mjs';
 import { openTestbed } from './testbed.mjs';
 
 const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
-/** The figures of the README get more rounds. So do libraries that differ by less than two rounds do. */
-const EXTRA = {
-  redis: { rounds: 2, measurements: /^drain\.c10$/, libraries: /^(ours|tracked|bee-queue|bullmq.*)$/ },
-  postgres: {
-    rounds: 2,
-    measurements: /^drain\.c10$/,
-    libraries: /^(ours|tracked|pg-boss|graphile-worker|bullmq.*)$/,
-  },
-  mariadb: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
-  rabbitmq: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
-};
+/** Before its first round, a library takes each measurement for 10,000 jobs, or for five seconds if that comes first. */
+const WARM_UP = { mostJobs: 10_000, warmMs: 2_500, ms: 2_500 };
 
 class Run {
   /** The values of each round, by figure and library. A round that failed leaves a gap. */
   figures = {};
   failures = [];
-  /** The jobs per second of each process during its warm-up. */
-  warmUpRates = new Map();
+  /** The size of the next backlog, by measurement and library. */
+  backlogs = new Map();
   #processes = new Map();
   #open = new Set();
-  #warm = new Set();
   #failed = new Set();
   #round = 0;
 
@@ -60,13 +50,9 @@ class Run {
     return Promise.all([...this.#open].map((child) => this.close(child)));
   }
 
-  latest(name, library) {
-    return this.figures[name]?.[library.name]?.at(-1);
-  }
-
   async measure(name, libraries, round) {
     this.#round = round;
-    const { take, takeAll } = scenarios[name];
+    const { takeAll, once } = scenarios[name];
     if (takeAll !== undefined) {
       const outcomes = await within(2 * MEASUREMENT_MS, takeAll(this, libraries)).catch((reason) =>
         libraries.map(() => ({ reason })),
@@ -77,13 +63,8 @@ class Run {
       }
       return;
     }
-    for (const library of libraries) {
-      if (!this.#warm.has(library.process) && !this.#failed.has(`${library.name} ${name}`)) {
-        this.#warm.add(library.process);
-        await this.#attempt(name, library, warmUp);
-      }
-      await this.#attempt(name, library, take);
-    }
+    if (round === 0 && !once) for (const library of libraries) await this.#attempt(name, library, WARM_UP);
+    for (const library of libraries) this.#keep(library, await this.#attempt(name, library, this.effort));
   }
 
   /** Ends the processes of one library, or of all. */
@@ -96,15 +77,17 @@ class Run {
     }
   }
 
-  /** A measurement that has failed is not repeated, because each failure can take until the time limit. */
-  async #attempt(name, library, take) {
-    if (this.#failed.has(`${library.name} ${name}`)) return;
+  /** Returns the figures. A measurement that has failed is not repeated, because each failure can take until the time limit. */
+  async #attempt(name, library, effort) {
+    if (this.#failed.has(`${library.name} ${name}`)) return {};
     try {
-      const limitMs = MEASUREMENT_MS + 15 * (this.effort.warmMs + this.effort.ms);
-      this.#keep(library, await within(limitMs, take(this, library)));
+      const limitMs = MEASUREMENT_MS + 15 * (effort.warmMs + effort.ms);
+      const figures = await within(limitMs, scenarios[name].take(this, library, effort));
       await this.closeAll();
+      return figures;
     } catch (error) {
       await this.#fail(name, library, error);
+      return {};
     }
   }
 
@@ -120,7 +103,6 @@ class Run {
     console.error(`${this.backend}: ${library.name} failed in ${name}: ${error.message}`);
     this.failures.push({ library: library.name, measurement: name });
     this.#failed.add(`${library.name} ${name}`);
-    this.#warm.delete(library.process);
     await this.endProcesses(library);
   }
 }
@@ -141,25 +123,19 @@ export const environmentOf = (node, libraries) => ({
   versions: versionsOf(libraries),
 });
 
-export async function runBackend(backend, { named, only, rounds, effort }) {
+export async function runBackend(backend, { named, baseline, only, rounds, effort }) {
   const began = performance.now();
   const seconds = () => Math.round((performance.now() - began) / 1_000);
   const node = comparisons[backend].needsNode24 ? node24 : process.execPath;
-  const libraries = comparisons[backend].libraries
-    .filter(({ name, isOptional }) => named?.includes(name) ?? !isOptional)
-    .map((library) => ({ ...library, node }));
+  const libraries = librariesOn(backend, named, baseline).map((library) => ({ ...library, node }));
   const testbed = await openTestbed(backend);
   const run = new Run(backend, testbed, effort);
-  const extra = EXTRA[backend];
   try {
-    for (let round = 0; round < rounds + (extra?.rounds ?? 0); round += 1) {
-      const takesPart = (pattern, name) => round < rounds || pattern.test(name);
-      for (const name of only.filter((each) => takesPart(extra?.measurements, each))) {
+    for (let round = 0; round < rounds; round += 1) {
+      for (const name of only) {
         const { needsNetwork, once } = scenarios[name];
         if ((needsNetwork && testbed.address === undefined) || (once && round > 0)) continue;
-        const takers = libraries.filter(
-          (each) => each.only.includes(name) && takesPart(extra?.libraries, each.name),
-        );
+        const takers = libraries.filter((each) => each.only.includes(name));
         if (takers.length === 0) continue;
         console.error(`${backend}, ${seconds()} s: round ${round + 1}, ${name}`);
         await run.measure(name, round % 2 === 0 ? takers : takers.toReversed(), round);

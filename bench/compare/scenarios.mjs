@@ -1,73 +1,68 @@
-// What is measured. `take(run, library)` returns figures by name, and `takeAll(run, libraries)` measures all at once.
+// What is measured. `take(run, library, effort)` returns figures by name, and `takeAll(run, libraries)` measures all at once.
+// An effort counts for `ms` after `warmMs`. That of a warm-up also has `mostJobs`. A scenario with `isOptional` is not on
+// the performance page, and is measured only if --only names it.
 import { setTimeout as pause } from 'node:timers/promises';
 import { quantile } from './figures.mjs';
-import { HEADLINE_BACKENDS } from './libraries.mjs';
 import { withProxy } from './proxy.mjs';
 
 /** Query planners treat a smaller table differently. */
 const SMALLEST_BACKLOG = 2_000;
 const FEWEST_SAMPLES = 10;
+const PRODUCERS = 8;
 
-const longer = (effort, warm, counted) => ({
-  ...effort,
-  warmMs: warm * effort.warmMs,
-  ms: counted * effort.ms,
-});
+/** A backlog is this many times what the last rate needs. A library gets much faster after its warm-up. */
+const RESERVE = { afterWarmUp: 2, afterRound: 1.25 };
 
-/**
- * Fills a new queue. The backlog lasts a little longer than the measurement at the library's rate in the previous round.
- * The time for filling is limited too, and a backlog that runs out only shortens the measurement.
- */
-async function fill(run, library, where, { expectedRate, warmMs, ms }) {
-  const count = Math.max(SMALLEST_BACKLOG, Math.ceil((expectedRate * (warmMs + ms) * 1.2) / 1_000));
+const backlogFor = (perSecond, { warmMs, ms }) =>
+  Math.max(SMALLEST_BACKLOG, Math.ceil((perSecond * (warmMs + ms)) / 1_000));
+
+/** Fills a new queue, and returns the number of its jobs. */
+async function fill(run, library, where, count) {
   const pusher = await run.open('pusher', library, where);
-  const pushed = await pusher.ask('fill', { least: SMALLEST_BACKLOG, count, ms: 1.5 * (warmMs + ms) });
+  const pushed = await pusher.ask('fill', { count });
   if (!run.testbed.inProcess) await run.close(pusher);
   await run.testbed.filled?.();
   return pushed;
 }
 
-async function drain(run, library, { delayMs, ...settings }) {
+async function drain(run, library, backlog, { delayMs, ...settings }) {
   const where = await run.testbed.fresh(library);
-  const count = await fill(run, library, where, { ...run.effort, ...settings });
+  const count = await fill(run, library, where, backlog);
   const work = async (address) => {
     const worker = await run.open('worker', library, address);
-    const figures = await worker.ask('drain', { ...run.effort, ...settings, count });
-    await run.close(worker);
+    const figures = await worker.ask('drain', { ...settings, count });
+    await run.closeAll();
     return figures;
   };
   if (delayMs === undefined) return work(where);
   return withProxy(run.testbed, { delayMs }, (proxy) => work(proxy.reroute(where)));
 }
 
-/**
- * The first round has no previous rate to size its backlog. It expects `share` of the rate of the warm-up, or
- * `prefetchShare` from a library that prefetches.
- */
-const drainScenario = (name, [share, prefetchShare], settings) => ({
+/** A drain whose backlog runs out is repeated with a larger one, so every figure covers the whole time. */
+const drainScenario = (name, settings, moreFiguresOf = () => ({})) => ({
   needsNetwork: settings.delayMs !== undefined,
-  async take(run, library) {
-    const prefetches = (library.options?.prefetch ?? library.options?.localQueue) !== undefined;
-    const guess = (run.warmUpRates.get(library.process) ?? 0) * (prefetches ? prefetchShare : share);
-    const expectedRate = run.latest(name, library) ?? guess;
-    // The CPU limits a library that prefetches or keeps its jobs, and Node needs longer than a warm-up to optimize it.
-    // Kept and removed jobs are shown together, so on their backends every library gets that time.
-    const isLong = name.startsWith('drain') && (prefetches || HEADLINE_BACKENDS.includes(run.backend));
-    const effort = isLong ? longer(run.effort, 3, 2) : {};
-    const given = { expectedRate, ...effort, ...settings };
-    const { perSecond, cpuMicrosPerJob } = await drain(run, library, given);
-    return { [name]: perSecond, ...(name === 'drain.c100' && { cpuMicrosPerJob }) };
+  async take(run, library, effort) {
+    const key = `${name} ${library.name}`;
+    const isWarmUp = effort.mostJobs !== undefined;
+    for (;;) {
+      const backlog = effort.mostJobs ?? run.backlogs.get(key);
+      const result = await drain(run, library, backlog, { ...effort, ...settings });
+      const reserve = isWarmUp ? RESERVE.afterWarmUp : RESERVE.afterRound;
+      const next = backlogFor(reserve * result.perSecond, run.effort);
+      const mustRepeat = result.hasRunOut && !isWarmUp;
+      run.backlogs.set(key, mustRepeat ? Math.max(next, reserve * backlog) : next);
+      if (!mustRepeat) return { [name]: result.perSecond, ...moreFiguresOf(result) };
+    }
   },
 });
 
 /** The ratio of several queues to one. */
 const turnsScenario = (concurrency) => ({
-  async take(run, library) {
+  isOptional: true,
+  async take(run, library, effort) {
     const where = await run.testbed.fresh(library);
-    const effort = longer(run.effort, 3, 5);
-    const expectedRate =
-      run.latest(`drain.c${concurrency}`, { name: 'ours' }) ?? run.warmUpRates.get(library.process);
-    const count = await fill(run, library, where, { ...effort, expectedRate });
+    const backlog = effort.mostJobs ?? run.backlogs.get(`drain.c${concurrency} ours`);
+    const count = await fill(run, library, where, backlog ?? backlogFor(50_000, effort));
     const worker = await run.open('worker', library, where);
     const ratio = await worker.ask('takeTurns', { ...effort, concurrency, count });
     await run.close(worker);
@@ -76,9 +71,23 @@ const turnsScenario = (concurrency) => ({
 });
 
 const pushScenario = (mode) => ({
-  async take(run, library) {
+  async take(run, library, effort) {
     const pusher = await run.open('pusher', library, await run.testbed.fresh(library));
-    return { [`enqueue.${mode}`]: await pusher.ask('enqueue', { mode, ...run.effort }) };
+    return { [`enqueue.${mode}`]: await pusher.ask('enqueue', { mode, ...effort }) };
+  },
+});
+
+/** Gives a command to several processes at once. They share the server's locks, such as that of NOTIFY on PostgreSQL. */
+const producersScenario = (command, figuresOf) => ({
+  isOptional: true,
+  needsNetwork: true,
+  async take(run, library, effort) {
+    const where = await run.testbed.fresh(library);
+    const producers = [];
+    for (let n = 0; n < PRODUCERS; n += 1) producers.push(await run.open(`producer ${n}`, library, where));
+    return figuresOf(
+      await Promise.all(producers.map((each) => each.ask(command, { mode: 'one', ...effort }))),
+    );
   },
 });
 
@@ -93,8 +102,7 @@ async function pickupMs(worker, pusher) {
 
 /** Sends single jobs to an idle worker, 5 to 15 ms apart. */
 const latencyScenario = (name, sample) => ({
-  async take(run, library) {
-    const { warmMs, ms } = run.effort;
+  async take(run, library, { warmMs, ms }) {
     const where = await run.testbed.fresh(library);
     const worker = await run.open('worker', library, where);
     const pusher = await run.open('pusher', library, where);
@@ -110,7 +118,7 @@ const latencyScenario = (name, sample) => ({
       return samples;
     }
     await sampleFor(warmMs, 2);
-    const samples = await sampleFor(1.5 * ms, FEWEST_SAMPLES);
+    const samples = await sampleFor(ms, FEWEST_SAMPLES);
     return { [name]: quantile(samples, 0.5) };
   },
 });
@@ -141,44 +149,39 @@ async function idle(run, libraries) {
 /** Every request of the worker from its start to its end, divided by the jobs that it ran. */
 async function requestsPerJob(run, library) {
   const where = await run.testbed.fresh(library);
-  const count = await fill(run, library, where, { ...run.effort, expectedRate: 5_000 });
+  const count = await fill(run, library, where, backlogFor(5_000, run.effort));
   return withProxy(run.testbed, {}, async (proxy) => {
     const worker = await run.open('worker', library, proxy.reroute(where));
-    const settings = { concurrency: 10, count, warmMs: 0, ms: 4 * run.effort.ms };
+    const settings = { concurrency: 10, count, warmMs: 0, ms: run.effort.ms };
     const { jobs } = await worker.ask('drain', settings);
     await run.close(worker);
     return { requestsPerJob: (await proxy.requests()) / jobs };
   });
 }
 
-/** Lets Node compile the code of a new process. The memory is read here, before other measurements have added to it. */
-export async function warmUp(run, library) {
-  const { warmMs, ms } = run.effort;
-  const settings = { concurrency: 100, expectedRate: 100_000, warmMs: 2 * warmMs, ms };
-  const { perSecond, rssMb } = await drain(run, library, settings);
-  run.warmUpRates.set(library.process, perSecond);
-  await run.closeAll();
-  if (library.only.includes('enqueue.one')) {
-    const pusher = await run.open('pusher', library, await run.testbed.fresh(library));
-    await pusher.ask('enqueue', { ...run.effort, mode: 'inFlight100', ms: warmMs });
-  }
-  return { rssMb };
-}
-
 export const scenarios = {
-  'drain.c1': drainScenario('drain.c1', [0.5, 2], { concurrency: 1 }),
-  'drain.c10': drainScenario('drain.c10', [1, 2], { concurrency: 10 }),
-  'drain.c100': drainScenario('drain.c100', [1.3, 2], { concurrency: 100 }),
+  'drain.c1': drainScenario('drain.c1', { concurrency: 1 }),
+  'drain.c10': drainScenario('drain.c10', { concurrency: 10 }, ({ rssMb }) => ({ rssMb })),
+  'drain.c100': drainScenario('drain.c100', { concurrency: 100 }, ({ cpuMicrosPerJob }) => ({
+    cpuMicrosPerJob,
+  })),
   'turns.c10': turnsScenario(10),
   'turns.c100': turnsScenario(100),
-  slowHandler: drainScenario('slowHandler', [0, 0], { concurrency: 10, handlerMs: 5 }),
-  slowNetwork: drainScenario('slowNetwork', [0.4, 2], { concurrency: 10, delayMs: 1 }),
+  slowHandler: drainScenario('slowHandler', { concurrency: 10, handlerMs: 5 }),
+  slowNetwork: { ...drainScenario('slowNetwork', { concurrency: 10, delayMs: 1 }), isOptional: true },
   'enqueue.one': pushScenario('one'),
   'enqueue.inFlight100': pushScenario('inFlight100'),
   'enqueue.bulk': pushScenario('bulk'),
+  'producers.busy': producersScenario('enqueue', (rates) => ({
+    'producers.busy': rates.reduce((sum, rate) => sum + rate),
+  })),
+  'producers.slow': producersScenario('pushSlowly', (durations) => ({
+    'producers.slowMs': quantile(durations.flat(), 0.5),
+    'producers.slowMsP99': quantile(durations.flat(), 0.99),
+  })),
   latency: latencyScenario('latency', pickupMs),
   result: latencyScenario('result', (_, pusher) => pusher.ask('result')),
   // Counts do not depend on the load, so one round is enough.
-  requestsPerJob: { take: requestsPerJob, needsNetwork: true, once: true },
+  requestsPerJob: { take: requestsPerJob, needsNetwork: true, once: true, isOptional: true },
   idle: { takeAll: idle, needsNetwork: true, once: true },
 };

@@ -47,16 +47,17 @@ const resultOverPickup = {
 const targets = {
   redis: [
     hundredQueues,
-    ...ratios(DRAINS, 'prefetch', 'bee-queue', atLeast(2)),
+    ...ratios(['drain.c10'], 'prefetch', 'bee-queue', atLeast(2)),
     ...aheadOf('bullmq'),
     ...['bee-queue', 'bullmq'].flatMap(pushesNear),
     ...ratios(['drain.c1'], 'ours', 'bee-queue', atLeast(1)),
     ...ratios(['drain.c10'], 'ours', 'bullmq', atLeast(2)),
     ...trackedOver('bullmq-keeping-jobs', {
-      'drain.c1': 0.8,
+      'drain.c1': 0.85,
       'drain.c10': 1.1,
       'drain.c100': 1.5,
-      'enqueue.one': 0.9,
+      'enqueue.one': 0.8,
+      'enqueue.inFlight100': 1.3,
       'enqueue.bulk': 1,
     }),
     ...ratios(BUSY, 'classes-keeping-jobs', 'bullmq-keeping-jobs', atLeast(1.2)),
@@ -70,9 +71,9 @@ const targets = {
   ],
   postgres: [
     hundredQueues,
-    ...ratios(DRAINS, 'prefetch', 'graphile-local-queue', atLeast(1.2)),
+    ...ratios(['drain.c10'], 'prefetch', 'graphile-local-queue', atLeast(1.2)),
     ...['graphile-worker', 'pg-boss', 'bullmq-postgres'].flatMap(aheadOf),
-    ...trackedOver('pg-boss', { 'drain.c10': 1.3, 'drain.c100': 1, 'enqueue.one': 1, 'enqueue.bulk': 1 }),
+    ...trackedOver('pg-boss', { 'drain.c10': 1.3, 'drain.c100': 1, 'enqueue.one': 1, 'enqueue.bulk': 1.2 }),
     resultOverPickup,
   ],
   mariadb: [

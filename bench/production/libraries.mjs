@@ -1,4 +1,5 @@
 // The libraries of the production benchmark, and its targets. Libraries with the same `store` take turns on one server.
+import { figureIn } from '../compare/figures.mjs';
 import { atMost, ratios } from '../compare/targets.mjs';
 
 const library = (name, title, more) => ({
@@ -45,7 +46,13 @@ export const libraries = {
 const cpuOver = (bounds) =>
   Object.entries(bounds).flatMap(([other, bound]) => ratios(['cpuMsPerJob'], 'ours', other, atMost(bound)));
 
+const requestsPerJob = {
+  what: 'requestsPerJob: ours',
+  figureOf: (result) => figureIn(result, 'requestsPerJob', 'ours'),
+  ...atMost(9),
+};
+
 export const targets = {
-  postgres: cpuOver({ empty: 1.2, 'pg-boss': 1, 'pg-boss-polling': 1 }),
+  postgres: [...cpuOver({ empty: 1.2, 'pg-boss': 1, 'pg-boss-polling': 1 }), requestsPerJob],
   redis: cpuOver({ empty: 1.2, bullmq: 1 }),
 };

@@ -1,6 +1,6 @@
 // The parts of the docs that are computed from saved results. Each replaces the text after `<!-- measured: name -->`.
 import { figureIn, figureOf, numberText, quantile, ratioIn, spreadText } from '../figures.mjs';
-import { comparisons, HEADLINE_BACKENDS, KEPT_COLUMNS } from '../libraries.mjs';
+import { comparisons, HEADLINE_BACKENDS } from '../libraries.mjs';
 
 /** The timed columns of the main table. */
 const TIMED = {
@@ -8,7 +8,6 @@ const TIMED = {
   'drain.c10': 'Drain 10',
   'drain.c100': 'Drain 100',
   slowHandler: 'Handler',
-  slowNetwork: 'Network',
   'enqueue.one': 'Push 1',
   'enqueue.inFlight100': 'Push 100',
   'enqueue.bulk': 'Bulk',
@@ -16,6 +15,8 @@ const TIMED = {
   result: 'Result',
 };
 const COLUMNS = { ...TIMED, idle: 'Idle', rssMb: 'MB' };
+const REMOVED_COLUMNS = Object.keys(COLUMNS).filter((name) => name !== 'result');
+const KEPT_COLUMNS = Object.keys(TIMED).filter((name) => !['slowHandler', 'latency'].includes(name));
 
 export const list = (items) => new Intl.ListFormat('en-GB').format(items);
 const unique = (items) => [...new Set(items)];
@@ -56,7 +57,7 @@ function leadsOf(result, { name, against = 'ours' }) {
     if (lead === null || lead.median <= 1) return [];
     // The median of the ratios can disagree with the medians in the table. That is a tie.
     if (figureIn(result, column, first).median <= figureIn(result, column, second).median) return [];
-    return `${heading} (${lead.median.toFixed(2)}${lead.min < 1 ? '\\*' : ''})`;
+    return `${heading} by ${spreadText(lead)}`;
   });
 }
 
@@ -89,35 +90,6 @@ function fasterPeers(results) {
     .join('\n');
 }
 
-function queuesTable(results) {
-  const compared = ['drain.c10', 'drain.c100', 'latency'];
-  return table([
-    ['Backend', ...compared.map((name) => TIMED[name]), 'Idle, ten queues', 'Requests per job, 100 queues'],
-    ...results.map((result) => [
-      titleOf(result),
-      ...['turns.c10', 'turns.c100'].map((name) => spreadText(figureIn(result, name, 'three-queues'))),
-      spreadText(ratioIn(result, 'latency', 'three-queues', 'ours')),
-      text(result, 'idle', 'ten-queues').replace('–', ''),
-      text(result, 'requestsPerJob', 'hundred-queues').replace('–', ''),
-    ]),
-  ]);
-}
-
-function features(results) {
-  return results
-    .flatMap((result) => {
-      const [cpu, memory] = ['cpuMicrosPerJob', 'rssMb'].map(
-        (name) => (library) => text(result, name, library),
-      );
-      const lines = {
-        memory: `- A job on the memory backend takes ${cpu('ours')} µs of CPU time, or ${cpu('request-scoped')} µs with a request-scoped provider.`,
-        redis: `- A Nest application that drains tracked jobs from Redis uses ${memory('tracked')} MB, or ${memory('nestjs-bullmq')} MB with \`@nestjs/bullmq\`.`,
-      };
-      return lines[result.backend] ?? [];
-    })
-    .join('\n');
-}
-
 /** Half of the range of the rounds, as a share of their median. */
 function spreadOf(results) {
   const shares = results
@@ -128,15 +100,17 @@ function spreadOf(results) {
   return `Between rounds, half of the timings stayed within ${half}, nine in ten within ${most}, and all within ${all}.`;
 }
 
-/** The results of each run. */
-const runsOf = (results) =>
-  unique(results.map(({ startedAt }) => startedAt)).map((run) =>
-    results.filter(({ startedAt }) => startedAt === run),
+/** What the ratio of two equal libraries comes to. */
+function controlOf(results) {
+  const ratios = results
+    .flatMap((result) => Object.keys(TIMED).map((name) => ratioIn(result, name, 'ours', 'control')))
+    .filter((ratio) => ratio !== null);
+  const range = (values) => `${Math.min(...values).toFixed(2)} to ${Math.max(...values).toFixed(2)}`;
+  return (
+    'As a control, a second copy of Kinetis Queue took Drain 10 and Push 1 on every backend. ' +
+    `The median ratios between the two copies were ${range(ratios.map(({ median }) => median))}, ` +
+    `and those of single rounds ${range(ratios.flatMap(({ min, max }) => [min, max]))}.`
   );
-
-function runText(results) {
-  const [{ startedAt, machine, rounds, effort }] = results;
-  return `- ${list(results.map(titleOf))}: one run on ${startedAt.slice(0, 10)}, on ${machine}, with ${rounds} rounds of ${effort.ms} ms.`;
 }
 
 function setup(results) {
@@ -149,12 +123,12 @@ function setup(results) {
     result.failures.map(({ library, measurement }) => `${library} on ${titleOf(result)} (${measurement})`),
   );
   return [
-    `Each figure is the median of its rounds after a warm-up, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
-    'Workers and servers share the machine. Compare figures only within one run.',
+    `Each figure is the median of ${all(({ rounds }) => String(rounds))} rounds of ${all(({ effort }) => String(effort.ms / 1_000))} seconds, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
     spreadOf(results),
+    controlOf(results),
     ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
     '',
-    ...runsOf(results).map(runText),
+    `- Machine: ${all(({ machine }) => machine)}, which workers and servers share, on ${all(({ startedAt }) => startedAt.slice(0, 10))}.`,
     `- Servers: ${list(results.filter(({ backend }) => backend !== 'memory').map(({ server }) => server))}.`,
     `- Libraries: ${list(versions.map((entry) => entry.join(' ')))}.`,
     `- Node: ${list(nodes)}.`,
@@ -163,10 +137,6 @@ function setup(results) {
 
 function headline(results) {
   const quoted = results.filter(({ backend }) => HEADLINE_BACKENDS.includes(backend));
-  if (runsOf(quoted).length > 1)
-    throw new Error(
-      `The README's figures must come from one run. Run \`npm run bench -- ${HEADLINE_BACKENDS.join(' ')} --write-docs\`.`,
-    );
   const lines = quoted.map((result) => {
     const rate = (library) => text(result, 'drain.c10', library);
     const peers = (keeps) =>
@@ -182,16 +152,9 @@ function headline(results) {
 export const comparisonParts = {
   chart: () =>
     '![Jobs per second for each library at concurrency 1, 10 and 100, with jobs removed and kept](performance/drain.svg)',
-  removed: (results) =>
-    mainTable(
-      results,
-      false,
-      Object.keys(COLUMNS).filter((name) => name !== 'result'),
-    ),
+  removed: (results) => mainTable(results, false, REMOVED_COLUMNS),
   kept: (results) => mainTable(results, true, KEPT_COLUMNS),
   'faster-peers': fasterPeers,
-  queues: queuesTable,
-  features,
   setup,
   headline,
 };

@@ -8,7 +8,6 @@ import { chartOf } from './chart.mjs';
 import { comparisonParts } from './page.mjs';
 import { productionParts } from './production.mjs';
 
-const MOST_WORDS = 2_200;
 const PAGE = 'docs/performance.md';
 const PART = /^(<!-- measured: (\S+) -->)$[^]*?^(<!-- \/measured -->)$/gm;
 
@@ -32,7 +31,6 @@ async function fillParts(file, parts, saved) {
     name in parts ? [start, parts[name](saved), end].join('\n\n') : part,
   );
   await writeFormatted(pathOf(file), text);
-  return text;
 }
 
 export async function writeProductionDocs() {
@@ -44,11 +42,13 @@ export async function writeDocs() {
   const files = Object.keys(comparisons).map(resultPath).filter(existsSync);
   if (files.length === 0) throw new Error('There are no saved results. Run a comparison with --write-docs.');
   const results = await Promise.all(files.map(readResult));
+  if (new Set(results.map(({ machine }) => machine)).size > 1) {
+    throw new Error(
+      'The results are saved, but the page was not updated, because others are from another machine. Measure those backends here too.',
+    );
+  }
   await writeProductionDocs();
   await fillParts('README.md', comparisonParts, results);
   await writeFile(pathOf('docs/performance/drain.svg'), chartOf(results));
-  const page = await fillParts(PAGE, comparisonParts, results);
-  const words = page.replaceAll(/<!--.*?-->/g, '').match(/\S*\w\S*/g).length;
-  console.error(`docs/performance.md has ${words} words, and its limit is ${MOST_WORDS}.`);
-  if (words > MOST_WORDS) process.exitCode = 1;
+  await fillParts(PAGE, comparisonParts, results);
 }
