@@ -2,7 +2,7 @@
 // run time and works in a bundle. A module is rewritten only when its text changes.
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -284,6 +284,15 @@ function derivedKeys(keys) {
   return `local KEYS = { ${keys.map((key) => `base .. '${key}'`).join(', ')} }\n${keyLocals(keys)}${typeChecks(keys)}`;
 }
 
+/** Replaces each `@include` with its parts. A script names them from its folder `parts`, and a part from its own folder. */
+function withLuaParts(lua, folder) {
+  const readPart = (part) => {
+    const file = join(folder, `${part}.lua`);
+    return withLuaParts(readFileSync(file, 'utf8'), dirname(file));
+  };
+  return lua.replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join(''));
+}
+
 /**
  * Builds a Lua script from a local for each key in its `KEYS:` comment and its text, with `@include` replaced by parts.
  * At `@types-first`, it checks the type of each key before any write, so that it cannot fail halfway. The checks store
@@ -292,10 +301,7 @@ function derivedKeys(keys) {
 function compileLua(folder, file) {
   const text = readFileSync(join(folder, file), 'utf8');
   const keys = listOf(text, 'KEYS:');
-  const readPart = (part) => withLuaParts(readFileSync(join(folder, 'parts', `${part}.lua`), 'utf8'));
-  const withLuaParts = (lua) =>
-    lua.replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join(''));
-  const whole = withLuaParts(text)
+  const whole = withLuaParts(text, join(folder, 'parts'))
     .replace(/^-- @types-first\n/m, typeChecks(keys))
     .replace(/^-- @derive-keys (.*)\n/m, (_, list) => derivedKeys(list.split(', ')));
   const source = keyLocals(keys) + withoutUnusedFunctions(withoutComments(whole));

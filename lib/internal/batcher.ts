@@ -28,6 +28,8 @@ export interface BatchLimits<Request> {
 export interface BatcherOptions<Request, Result> extends BatchLimits<Request> {
   /** Whether a batch is sent while another is in flight. A batch is full at `maxCount`. Defaults to "always". */
   readonly overlap?: 'always' | 'when-full' | 'never';
+  /** When this many requests wait, they are sent without waiting for the end of the tick. */
+  readonly earlyCount?: number;
   /** Whether another operation can carry the request. See `hold()` and `take()`. */
   readonly canBeTaken?: (request: Request) => boolean;
   /**
@@ -58,7 +60,8 @@ export class Batcher<Request, Result> {
   add(request: Request): Promise<Result> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ request, addedAt: performance.now(), resolve, reject });
-      this.#schedule();
+      if (this.#waiting.length === this.#options.earlyCount) this.flush();
+      else this.#schedule();
     });
   }
 

@@ -44,6 +44,13 @@ describe('batches', () => {
     expect(batches).toEqual([['a', 'b', 'c'], ['d', 'eee'], ['ff'], ['ggggg'], ['h']]);
   });
 
+  test('are sent before the end of the tick when enough requests wait', async () => {
+    const { batches, add } = recording({ earlyCount: 2 });
+    const results = add('a', 'b', 'c', 'd', 'e');
+    expect(batches.flat()).toEqual(['a', 'b', 'c', 'd']);
+    expect(await results).toEqual(['A', 'B', 'C', 'D', 'E']);
+  });
+
   test('never contain a key twice, and keep the order', async () => {
     const { batches, add } = recording({ keyOf: (request) => request });
     await add('a', 'b', 'a', 'c');

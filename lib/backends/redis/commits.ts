@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto';
 import {
-  CLAIMABLE_FEATURES,
   type Commit,
   type CommitOutcome,
   failedSettlement,
@@ -9,18 +8,17 @@ import {
   type ReserveClaim,
   storeWeightOf,
 } from '../../contract/index.js';
-import { type Batch, Batchers, rejectAll } from '../../internal/batcher.js';
+import { type Batch, Batchers, rejectAll, requestsOf } from '../../internal/batcher.js';
+import { addAck, addCommit, claimArguments, mergePushes, pushOneCall } from './commit-arguments.js';
 import type { Argument, Purpose } from './connection.js';
 import { type Keyspace, queueKey, type ScriptRunner } from './keyspace.js';
-import { argumentsOf, headOf, isOnlyTracked } from './member.js';
 import type { Notifications } from './notifications.js';
 import { receiptOf } from './receipt.js';
 import { runScript, type Script } from './run-script.js';
 import { STATE_SCRIPTS } from './scripts.generated.js';
-import { isReply, NoResponse, translateError } from './server-errors.js';
+import { isReply, NoResponse, replyCodeOf, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
-import { addWrite, fieldOf, notifiedBy } from './state/record-text.js';
-import { ACTION, recordKeysOf, shardOf } from './state/shards.js';
+import { ACTION, recordKeysOf } from './state/shards.js';
 import { notSent } from './store-batches.js';
 
 type Changes = Batch<Commit, CommitOutcome>;
@@ -28,9 +26,23 @@ type Changes = Batch<Commit, CommitOutcome>;
 /** The server has rejected the keys, so the script has changed nothing. */
 const KEYS_REJECTED = /^(ERR )?CROSSSLOT|^NOPERM(?!.*script).* key|undeclared key/;
 const UNSUPPORTED: CommitOutcome = { status: 'unsupported' };
-const CLAIMABLE = JSON.stringify(CLAIMABLE_FEATURES);
 
-/** Batches commits into one run of scripts/state/commit.lua for each queue. A reserve takes those that ack (ADR 0039). */
+/** Outcomes in a script's reply. */
+const CONFLICT = 0;
+const MAY_HAVE_FREED_GROUP = 2;
+
+const BATCH_LIMITS = {
+  maxSize: MAX_STORE_WEIGHT,
+  sizeOf: ({ writes, store = [] }: Commit) => Math.max(1, writes.length, storeWeightOf(store)),
+};
+
+/** So many commits are sent without waiting for the end of the tick. The server then works while the client prepares more. */
+const EARLY_COUNT = 32;
+
+/**
+ * Batches the commits of each queue into one run of scripts/state/commit.lua, and those that ack into one of
+ * scripts/state/ack.lua. A reserve takes the acks (ADR 0039).
+ */
 export class Commits {
   isSupported: boolean;
   readonly #recordKeys: readonly string[];
@@ -38,7 +50,13 @@ export class Commits {
   readonly #notifications: Notifications;
   readonly #sizeLimit: SizeLimit;
   readonly #withReserve = new Map<Script, Script>();
-  readonly others = this.#batchers();
+  /** The batches of `others` that have no response yet. */
+  #inFlight = 0;
+  readonly others = new Batchers<Commit, CommitOutcome>((queue) => ({
+    ...BATCH_LIMITS,
+    earlyCount: EARLY_COUNT,
+    send: (_, batch) => this.#sendCommits(queue, batch),
+  }));
   /** It is created on first use, so that the reserves of plain jobs skip it. */
   acks: Batchers<Commit, CommitOutcome> | undefined;
 
@@ -54,7 +72,7 @@ export class Commits {
     const { store = [], settle } = change;
     const queue = queueOf(change);
     if (!this.isSupported || store.some((job) => job.queue !== queue)) return Promise.resolve(UNSUPPORTED);
-    const batcher = (settle === undefined ? this.others : (this.acks ??= this.#batchers())).of(queue);
+    const batcher = (settle === undefined ? this.others : (this.acks ??= this.#ackBatchers())).of(queue);
     if (store.length === 0 || (this.#keyspace.isRegistered(queue) && !store.some(this.#sizeLimit.needsCheck)))
       return batcher.add(change);
     return this.#keyspace
@@ -76,60 +94,108 @@ export class Commits {
     }
     if (acks.length === 0 && (claim === undefined || !this.isSupported)) return undefined;
     return async (connection, script, keys, args, purpose) => {
-      const rest = claimArguments(claim).concat(args);
-      const reply = await this.#run(this.#combined(script), keys, acks, '', rest, purpose);
+      const reply = await this.#sendAcks(
+        this.#combined(script),
+        this.#recordKeys.concat(keys),
+        acks,
+        claimArguments(claim).concat(args),
+        acks.length > 0 ? 'settlement' : purpose,
+      );
       // Alone, the reserve either works or reports its own error.
       return reply ?? runScript(connection, script, keys, args, purpose);
     };
   }
 
-  #batchers(): Batchers<Commit, CommitOutcome> {
+  #ackBatchers(): Batchers<Commit, CommitOutcome> {
     return new Batchers((queue) => ({
-      maxSize: MAX_STORE_WEIGHT,
-      sizeOf: ({ writes, store = [] }) => Math.max(1, writes.length, storeWeightOf(store)),
-      canBeTaken: ({ settle }) => settle !== undefined,
-      send: async (changes, batch) => {
-        const { local, remote, channel } = this.#notifications;
-        const isSoon = changes.some(({ store }) => store?.some((job) => this.#notifications.isDueSoon(job)));
-        const notification = isSoon && remote.admit([queue]).has(queue) ? `${channel} ${queue}` : '';
-        const keys = queue === '' ? [] : [queueKey(this.#keyspace.prefix, queue, 'pending')];
-        await this.#run(STATE_SCRIPTS.commit, keys, batch, notification);
-        if (isSoon) local.notify(queue);
-        if (isSoon && notification === '') remote.notify(queue);
-      },
+      ...BATCH_LIMITS,
+      canBeTaken: () => true,
+      send: async (_, batch) => void (await this.#sendAcks(STATE_SCRIPTS.ack, this.#keysOf(queue), batch)),
     }));
+  }
+
+  async #sendCommits(queue: string, batch: Changes): Promise<void> {
+    const { local, remote, channel } = this.#notifications;
+    const isSoon = batch.some(({ request }) =>
+      request.store?.some((job) => this.#notifications.isDueSoon(job)),
+    );
+    const notification = isSoon && remote.admit([queue]).has(queue) ? `${channel} ${queue}` : '';
+    this.#inFlight += 1;
+    await this.#answer(batch, () => this.#apply(queue, requestsOf(batch), notification));
+    this.#inFlight -= 1;
+    if (isSoon) local.notify(queue);
+    if (isSoon && notification === '') remote.notify(queue);
+  }
+
+  /**
+   * Tries the usual pushes in a short form first: a single one with its own script, and several as one commit. If that meets
+   * a record, or a key of the wrong type, it changes nothing. The cause may concern only one push, so each then decides for itself.
+   */
+  async #apply(queue: string, changes: readonly Commit[], notification: string): Promise<unknown[]> {
+    const [now, outcome = CONFLICT] = (await this.#runShortForm(queue, changes, notification)) ?? [];
+    if (outcome === CONFLICT || replyCodeOf(outcome) === 'WRONGTYPE')
+      return this.#runCommits(queue, changes, notification);
+    return [now, ...changes.map(() => outcome)];
+  }
+
+  #runShortForm(
+    queue: string,
+    changes: readonly Commit[],
+    notification: string,
+  ): Promise<unknown[]> | undefined {
+    if (changes.length > 1) {
+      const merged = mergePushes(changes);
+      return merged && this.#runCommits(queue, [merged], notification);
+    }
+    // Another script would overtake the batches before it, if the server must first be sent theirs.
+    if (this.#inFlight > 1) return undefined;
+    const { connection, prefix } = this.#keyspace;
+    const call = pushOneCall(prefix, notification, changes[0] as Commit);
+    return call && runScript(connection, STATE_SCRIPTS.pushOne, call.keys, call.args);
+  }
+
+  #runCommits(queue: string, changes: readonly Commit[], notification: string): Promise<unknown[]> {
+    const args: Argument[] = [notification];
+    for (const change of changes) addCommit(args, change);
+    return runScript(this.#keyspace.connection, STATE_SCRIPTS.commit, this.#keysOf(queue), args);
+  }
+
+  /** Returns the result of the reserve, if `script` has one. */
+  #sendAcks(
+    script: Script,
+    keys: readonly string[],
+    acks: Changes,
+    reserveArguments: readonly Argument[] = [],
+    purpose: Purpose = 'settlement',
+  ): Promise<unknown> {
+    const { connection, prefix } = this.#keyspace;
+    return this.#answer(acks, () => {
+      const args: Argument[] = [0];
+      for (const { request } of acks) addAck(args, prefix, receiptOf({ receipt: request.settle }), request);
+      args[0] = args.length - 1;
+      return runScript(connection, script, keys, args.concat(reserveArguments), purpose);
+    });
+  }
+
+  #keysOf(queue: string): readonly string[] {
+    if (queue === '') return this.#recordKeys;
+    return [...this.#recordKeys, queueKey(this.#keyspace.prefix, queue, 'pending')];
   }
 
   #combined(reserve: Script): Script {
     if (!this.#withReserve.has(reserve)) {
-      const source = `local function reserve(KEYS, ARGV)\n${reserve.source}\nend\n${STATE_SCRIPTS.commit.source}`;
+      const source = `local function reserve(KEYS, ARGV)\n${reserve.source}\nend\n${STATE_SCRIPTS.ack.source}`;
       this.#withReserve.set(reserve, { source, sha: createHash('sha1').update(source).digest('hex') });
     }
     return this.#withReserve.get(reserve) as Script;
   }
 
-  /** Gives each commit its outcome, and returns the result of the reserve. Without a response, it then rejects. */
-  async #run(
-    script: Script,
-    keys: readonly string[],
-    batch: Changes,
-    notification: string,
-    rest: readonly Argument[] = [],
-    purpose: Purpose = 'call',
-  ): Promise<unknown> {
-    const { connection, prefix } = this.#keyspace;
+  /** Gives each commit its outcome from a script's reply, and returns what follows those. Without a response, it then rejects. */
+  async #answer(batch: Changes, run: () => Promise<unknown[]>): Promise<unknown> {
     try {
-      const args: Argument[] = [batch.length, notification];
-      let last: string | undefined;
-      for (const { request } of batch) {
-        const queue = queueOf(request);
-        addCommit(args, queue === last ? '' : queueKey(prefix, (last = queue), ''), request);
-      }
-      if (batch[0]?.request.settle !== undefined) purpose = 'settlement';
-      const allKeys = this.#recordKeys.concat(keys);
-      const reply = await runScript<unknown[]>(connection, script, allKeys, args.concat(rest), purpose);
+      const reply = await run();
       batch.forEach(({ request, resolve }, index) => {
-        if (reply[index + 1] === 2) this.#notifications.notify(queueOf(request));
+        if (reply[index + 1] === MAY_HAVE_FREED_GROUP) this.#notifications.notify(queueOf(request));
         resolve(outcomeOf(request, reply[index + 1], Number(reply[0])));
       });
       return reply[batch.length + 1];
@@ -150,37 +216,11 @@ function queueOf({ settle, remove, store }: Commit): string {
   return (settle === undefined ? (remove ?? store?.[0]) : receiptOf({ receipt: settle }))?.queue ?? '';
 }
 
-function addCommit(args: Argument[], base: string, change: Commit): void {
-  const { writes, checks = [], remove, store = [], settle } = change;
-  const isPush = remove === undefined && store.every(isOnlyTracked);
-  args.push(base, notifiedBy(writes));
-  if (settle === undefined) args.push(isPush ? 'push' : 'store', remove?.id ?? '');
-  else args.push('ack', receiptOf({ receipt: settle }).token);
-  args.push(writes.length + checks.length, store.length);
-  for (const write of writes) {
-    args.push(shardOf(write.name) + 1);
-    addWrite(args, write);
-  }
-  for (const { kind, name, ifVersion } of checks)
-    args.push(shardOf(name) + 1, fieldOf(kind, name), ifVersion ?? '', '=', '', '');
-  for (const job of store) {
-    if (isPush) args.push(job.id, `${headOf(job.header)}|${job.id}`, job.body);
-    else args.push(...argumentsOf(job));
-  }
-}
-
-function claimArguments(claim: ReserveClaim | undefined): Argument[] {
-  if (claim === undefined) return ['', '', '', ''];
-  const { run, startedAt, claimMs, worker, appVersion } = claim;
-  const fields = JSON.stringify({ run, startedAt, claimMs, worker, appVersion }).slice(1, -1);
-  return [claimMs, run, fields, CLAIMABLE];
-}
-
 function outcomeOf(change: Commit, reply: unknown, now: number): CommitOutcome {
   if (Array.isArray(reply)) return { status: 'conflict', duplicates: reply.map(String) };
   if (typeof reply !== 'number') return failed(change, reply);
   if (reply > 0) return { status: 'applied', now };
-  return reply === 0 ? { status: 'conflict' } : UNSUPPORTED;
+  return reply === CONFLICT ? { status: 'conflict' } : UNSUPPORTED;
 }
 
 function failed({ settle, store }: Commit, error: unknown): CommitOutcome {

@@ -229,3 +229,119 @@ describe.runIf(isTested('redis'))('a commit on Redis', () => {
     expect(backend.canCommit).toBe(false);
   });
 });
+
+describe.runIf(isTested('redis'))('tracked pushes without options on Redis', () => {
+  const CONFLICT = { status: 'conflict' };
+  const many = (length: number): NewJob[] => Array.from({ length }, () => tracked());
+  const pushEach = (backend: RedisBackend, jobs: readonly NewJob[]) =>
+    Promise.all(jobs.map((job) => backend.commit(push(job))));
+  const readyIds = async (backend: RedisBackend) =>
+    (await backend.listJobs({ queue: 'mail', state: 'ready', limit: 1_000 })).jobs.map(({ id }) => id);
+
+  it('share their commands if they come in one tick', async () => {
+    const server = await privateRedis();
+    const backend = await openRedis({ url: server.url });
+    await pushEach(backend, many(300));
+    const commands = /total_commands_processed:(\d+)/.exec(await clientOf(server).info('stats'))?.[1];
+    expect(Number(commands)).toBeLessThan(300);
+    expect((await take(backend, 300)).filter(({ claimedAt }) => claimedAt)).toHaveLength(300);
+  });
+
+  it('keep their order within a tick, although the server knows only the script for a single push', async () => {
+    const server = await privateRedis();
+    const [backend, client] = [await openRedis({ url: server.url }), clientOf(server)];
+    for (let count = 3; count <= 70; count += 1) {
+      const jobs = many(count);
+      await client.multi().flushall().script('FLUSH').exec();
+      await pushEach(backend, jobs.slice(0, 1));
+      await pushEach(backend, jobs.slice(1));
+      expect(await readyIds(backend)).toEqual(jobs.map(({ id }) => id));
+    }
+  });
+
+  it('store the same alone, together and next to a job with options', async () => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix });
+    const jobs = many(4);
+    await pushEach(backend, jobs.slice(0, 1));
+    await pushEach(backend, jobs.slice(1, 3));
+    await pushEach(backend, [jobs[3], tracked({ delaySeconds: 60 })]);
+    const members = await client.zrange(queueKey(prefix, 'mail', 'prioritized'), 0, -1);
+    const shapes = await Promise.all(
+      jobs.map(async ({ id }, index) => {
+        const [shard, field] = [`${prefix}:state:{${shardOf(id)}}`, `job\t${id}`];
+        const parts = [
+          members[index],
+          await client.hget(queueKey(prefix, 'mail', 'locators'), id),
+          await client.hget(`${shard}:records`, field),
+          await client.zscore(`${shard}:expiry`, field),
+        ];
+        return parts.map((part) => part.replaceAll(id, 'id').replaceAll(/\d{10,}(\.\d+)?/g, 'time'));
+      }),
+    );
+    expect(shapes).toEqual(jobs.map(() => shapes[3]));
+  });
+
+  it('conflict only for the job that has a record', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const [known, ...others] = many(3);
+    expect(await pushEach(backend, [known])).toMatchObject([APPLIED]);
+    expect(await pushEach(backend, [known])).toEqual([CONFLICT]);
+    expect(await pushEach(backend, [others[0], known, others[1]])).toMatchObject([
+      APPLIED,
+      CONFLICT,
+      APPLIED,
+    ]);
+    expect(await readyIds(backend)).toEqual([known, ...others].map(({ id }) => id));
+  });
+
+  it('store a job once if it is pushed twice in one tick', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const [first, twice] = many(2);
+    await pushEach(backend, [first]);
+    expect(await pushEach(backend, [twice, twice])).toMatchObject([APPLIED, CONFLICT]);
+    expect(await readyIds(backend)).toEqual([first.id, twice.id]);
+  });
+
+  it.for([1, 3])('replace an expired record together with its index entries (%i at once)', async (count) => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix });
+    const jobs = many(count);
+    const old = { expires: { at: 1 }, due: { at: 1 }, listed: { group: 'group', position: 1 } };
+    await backend.commit({ writes: [status(jobs[0].id, null, 'old', old)] });
+    expect(await pushEach(backend, jobs)).toMatchObject(jobs.map(() => APPLIED));
+    expect(await versionOf(backend, jobs[0])).toBe('new');
+    expect((await keysOf(client, `${prefix}:state`)).filter((key) => /:(due|listed)$/.test(key))).toEqual([]);
+  });
+
+  it.for(['records', 'expiry'])('are refused only in a shard whose `%s` holds other data', async (key) => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix });
+    const [refused, ...candidates] = many(50);
+    const accepted = candidates.find(({ id }) => shardOf(id) !== shardOf(refused.id));
+    await client.set(`${prefix}:state:{${shardOf(refused.id)}}:${key}`, 'other data');
+    expect(await pushEach(backend, [refused])).toMatchObject([REFUSED]);
+    expect(await pushEach(backend, [refused, accepted])).toMatchObject([REFUSED, APPLIED]);
+    expect(await readyIds(backend)).toEqual([accepted.id]);
+  });
+
+  it.for([1, 3])('leave nothing on a full server (%i at once)', async (count) => {
+    const server = await privateRedis();
+    const backend = await openRedis({ url: server.url });
+    const [first, ...jobs] = many(1 + count);
+    await pushEach(backend, [first]);
+    await clientOf(server).config('SET', 'maxmemory', '1');
+    expect(await pushEach(backend, jobs)).toMatchObject(jobs.map(() => REFUSED));
+    expect([await readyIds(backend), await versionOf(backend, jobs[0])]).toEqual([[first.id], undefined]);
+  });
+
+  it('leave no record if the queue holds other data', async () => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix });
+    const jobs = many(3);
+    await client.set(queueKey(prefix, 'mail', 'prioritized'), 'other data');
+    expect(await pushEach(backend, jobs.slice(0, 1))).toMatchObject([REFUSED]);
+    expect(await pushEach(backend, jobs.slice(1))).toMatchObject([REFUSED, REFUSED]);
+    expect(await keysOf(client, `${prefix}:state`)).toEqual([]);
+  });
+});

@@ -18,7 +18,7 @@ export const featureMutants: SourceMutants = {
   'an ack ignores that its carried outcome was rejected': {
     patches: [
       {
-        file: 'lib/backends/redis/scripts/state/commit.lua',
+        file: 'lib/backends/redis/scripts/state/parts/commits.lua',
         find: 'if not is_expected then',
         replace: 'if false then',
       },

@@ -182,7 +182,7 @@ export const redisMutants: SourceMutants = {
     caughtBy: ackedWithReserve('acknowledge although the reserve is refused'),
   },
   'redis commits records with a stale ack': {
-    patches: [script('state/commit', "call('HEXISTS', RUNNING, target) == 0", 'false')],
+    patches: [script('state/ack', "call('HEXISTS', RUNNING, token) == 0", 'false')],
     caughtBy: {
       file: 'test/state/commit.test.ts',
       tests: ['writes nothing with the ack of a delivery that has ended'],

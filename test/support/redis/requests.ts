@@ -10,10 +10,9 @@ export function redisRequests(): RequestReader {
     const bytes = chunk.toString('latin1');
     const calls = ({ sha, source }: { readonly sha: string; readonly source: string }): boolean =>
       bytes.includes(sha) || bytes.includes(source);
-    const isCommit = calls(STATE_SCRIPTS.commit);
-    const settles =
-      (isCommit && bytes.includes('\r\nack\r\n')) || calls(SCRIPTS.ack) || calls(SCRIPTS.settle);
-    const writes = settles || isCommit || calls(SCRIPTS.store) || calls(SCRIPTS.storePlain);
+    const settles = [SCRIPTS.ack, SCRIPTS.settle, STATE_SCRIPTS.ack].some(calls);
+    const writes =
+      settles || [SCRIPTS.store, SCRIPTS.storePlain, STATE_SCRIPTS.commit, STATE_SCRIPTS.pushOne].some(calls);
     return { writes, commits: writes, purpose: settles ? 'settlement' : writes ? 'push' : null };
   };
 }

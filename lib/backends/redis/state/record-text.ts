@@ -1,5 +1,5 @@
 // How records and their index entries are written as text. scripts/state/parts/record.lua describes the format.
-import type { StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
+import type { StatePlace, StatePut, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
 
 const HEADER = /^\d*\n(\d*)\n(\d+)\n([^\n]*)\n([^\n]+)\n/;
 
@@ -20,7 +20,12 @@ export function addWrite(args: unknown[], { kind, name, ifVersion, put }: StateW
   args.push(fieldOf(kind, name), ifVersion ?? '');
   const place = put?.listed === undefined ? '' : `${put.listed.group}\t${positionText(put.listed.position)}`;
   if (put === null) args.push('', '', '');
-  else args.push(`${timeText(put.due)} ${timeText(put.expires)}`, place, `${put.version}\n${put.value}`);
+  else args.push(`${timeText(put.due)} ${timeText(put.expires)}`, place, textOf(put));
+}
+
+/** The text of a record from its version on. */
+export function textOf({ version, value }: StatePut): string {
+  return `${version}\n${value}`;
 }
 
 /** The message for the listeners of the records. It is empty if no write notifies. */
@@ -62,7 +67,7 @@ function positionText(position: number): string {
     : String(position).padStart(17, '0');
 }
 
-function timeText(time: StateTime | undefined): string {
+export function timeText(time: StateTime | undefined): string {
   if (time === undefined) return '';
   return 'at' in time ? `@${time.at}` : `+${time.inMs}`;
 }

@@ -8,6 +8,7 @@ import { isReply, translateError } from '../server-errors.js';
 export const ACTION = 'state store';
 
 type ScriptName = keyof typeof STATE_SCRIPTS;
+type ShardKey = (typeof STATE_SCRIPTS.write.keys)[number];
 
 /** Their hash tags fall into the four quarters of a cluster's slots. The list is part of the stored format. */
 const SHARDS = [0, 1, 2, 3] as const;
@@ -30,8 +31,12 @@ export function shardOf(name: string): number {
   return ((hash >>> 16) ^ (hash & 0xff_ff)) % SHARDS.length;
 }
 
+export function shardKey(prefix: string, shard: number, key: ShardKey): string {
+  return `${prefix}:state:{${shard}}:${key}`;
+}
+
 export function recordKeysOf(prefix: string): string[] {
-  return SHARDS.map((shard) => `${prefix}:state:{${shard}}:records`);
+  return SHARDS.map((shard) => shardKey(prefix, shard, 'records'));
 }
 
 /** Groups items by shard, and keeps their order. */
@@ -58,9 +63,7 @@ export class Shards {
 
   constructor(connection: RedisConnection, { prefix, isCluster }: RedisSettings) {
     this.#connection = connection;
-    this.#keys = SHARDS.map((shard) =>
-      STATE_SCRIPTS.write.keys.map((key) => `${prefix}:state:{${shard}}:${key}`),
-    );
+    this.#keys = SHARDS.map((shard) => STATE_SCRIPTS.write.keys.map((key) => shardKey(prefix, shard, key)));
     this.#isCluster = isCluster;
   }
 

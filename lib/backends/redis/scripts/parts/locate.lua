@@ -4,5 +4,5 @@
 -- Call after `value` was added to a sorted set. `job` is nil if the member is malformed.
 local function locate(job, name, score, value, is_forced)
   if not job or not (is_forced or has_locator(job)) then return end
-  redis.pcall('HSET', LOCATORS, job[10], name .. ' ' .. score .. ' ' .. string.sub(value, 1, #value - #job.body))
+  redis.pcall('HSET', LOCATORS, job[10], locator_of(name, score, string.sub(value, 1, #value - #job.body)))
 end

@@ -3,6 +3,7 @@
 -- Fields: 1 v, 2 serial, 3 attempts, 4 deferrals, 5 graceRounds, 6 leaseSeconds, 7 priority, 8 rank, 9 uniqueKey, 10
 -- id, 11 ready since (ms), 12 place (see ready.lua; may be empty), 13 ref (the field of a large body in `bodies`, or
 -- empty).
+-- @include formats
 local MEMBER = '^q1' .. string.rep('|([^|]*)', 13) .. '|()'
 
 local function read(member)
@@ -13,7 +14,7 @@ local function read(member)
 end
 
 local function write(job)
-  return 'q1|' .. table.concat(job, '|', 1, 13) .. '|' .. job.body
+  return member_head(table.concat(job, '|', 1, 10), job[11], job[12], job[13]) .. job.body
 end
 
 -- An invalid count stays unchanged, so that the decoder can report it.

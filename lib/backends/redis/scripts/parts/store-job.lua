@@ -52,12 +52,12 @@ local function store_jobs(first, last, are_keys_free)
   local function position_of(head, ref, rank, group, since, is_delayed)
     if rank ~= 0 or group ~= '' then place = place and place + 1 or redis.call('INCR', PLACE) end
     if group == '' then
-      head = 'q1|' .. head .. '|' .. since .. '|' .. (rank ~= 0 and place or '') .. '|' .. ref .. '|'
+      head = member_head(head, since, rank ~= 0 and place or '', ref)
       if is_delayed then return DELAYED, 'delayed', since, head end
       return PRIORITIZED, 'prioritized', rank == 0 and since or place_score(rank, place), head
     end
     group_sizes[group] = (group_sizes[group] or 0) + 1
-    head = entry_of(group, rank_digits(rank), place_digits(place), 'q1|' .. head .. '|' .. since .. '||' .. ref .. '|')
+    head = entry_of(group, rank_digits(rank), place_digits(place), member_head(head, since, '', ref))
     if is_delayed then return GROUP_DELAYED, 'group-delayed', since, head end
     if not has_turn[group] then add(GROUP_TURNS, string.format('%.0f', next_turn()), group) end
     has_turn[group] = true
@@ -80,7 +80,7 @@ local function store_jobs(first, last, are_keys_free)
     local key, name, score, start = position_of(head, ref, rank, group, since or due_after(delay), delay > 0)
     local is_located = unique ~= '' or is_tracked(string.match(head, '^[^|]*'), ref, body)
     if key == PRIORITIZED and rank == 0 and not is_located then add(PENDING, start .. body) else add(key, score, start .. body) end
-    if is_located then add(LOCATORS, id, name .. ' ' .. score .. ' ' .. start) end
+    if is_located then add(LOCATORS, id, locator_of(name, score, start)) end
     return 1
   end
 

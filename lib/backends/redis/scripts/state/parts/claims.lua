@@ -33,7 +33,7 @@ local function with_claim(record)
   local expires, after_state = match(record, '^\n(%d+)\n%d+\n\nnew\n{"state":"waiting"()')
   local from, to = find(record, ',"attempts":0,', after_state, true)
   if not (expires and from and tonumber(expires) > earliest) then return nil end
-  return '\n' .. expires .. '\n' .. written_at .. '\n\n' .. ARGV[at + 1] .. '\n{"state":"running"' .. sub(record, after_state, from)
+  return record_head('', expires, '') .. ARGV[at + 1] .. '\n{"state":"running"' .. sub(record, after_state, from)
     .. '"attempts":1,' .. ARGV[at + 2] .. sub(record, to)
 end
 

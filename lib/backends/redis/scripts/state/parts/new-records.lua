@@ -1,46 +1,48 @@
--- Checks and creates the many records of a large push with few commands. It covers the records of commit.lua from
--- ARGV[first] on, for as long as they must be absent and have nothing but an expiry. Returns where the other records begin,
--- and a function that creates these if any is more than a check. It covers none if one exists, even an expired one.
-local function check_new_records(first, last)
-  local parts, open, expiries, rest = {}, {}, { ['='] = '' }, first
-  while rest <= last and ARGV[rest + 2] == '' and ARGV[rest + 4] == '' do
-    local shard, times = ARGV[rest], ARGV[rest + 3]
-    expiries[times] = expiries[times] or match(times, '^ .') and time_of(sub(times, 2))
-    if not expiries[times] then break end
-    local part = open[shard]
-    if not part or part.size == VALUES_PER_COMMAND then
-      part = { records = KEYS[shard + 0], fields = {}, size = 0 }
-      part.expiry = index_of(part, 'expiry')
-      parts[#parts + 1], open[shard] = part, part
+-- Checks and creates records that must be absent and have nothing but an expiry, with three commands for a whole list.
+-- The lists are from ARGV[at] to ARGV[last]. Each has the number of its shard, its size, and its fields. Then each record
+-- has its expiry as in parts/put.lua and its text from the version on, which are empty if it is only checked.
+local function are_absent(at, last)
+  while at <= last do
+    local shard, size = open_shard(ARGV[at]), ARGV[at + 1] + 0
+    local records = call('HMGET', shard.records, unpack(ARGV, at + 2, at + 1 + size))
+    for n = 1, size do
+      local due, expires, place = parse(records[n])
+      if expires and not has_expired(expires) then return false end
+      -- An expired record counts as absent. No one needs its index entries, so they can go even if the commit fails.
+      if expires then
+        open_index(shard, 'due')
+        open_index(shard, 'listed')
+        remove_entries(shard, ARGV[at + 1 + n], due, place)
+      end
     end
-    local size = part.size + 1
-    part.size, part[size], part.fields[size], rest = size, rest, ARGV[rest + 1], rest + 6
+    at = at + 2 + 3 * size
   end
-  for _, part in ipairs(parts) do
-    local found = call('HMGET', part.records, unpack(part.fields))
-    for n = 1, part.size do
-      if found[n] then return first end
-    end
-  end
+  return true
+end
 
-  local function create()
-    local scores, texts, middle = {}, {}, '\n' .. written_at .. '\n\n'
-    for _, part in ipairs(parts) do
-      local size = 0
-      for n = 1, part.size do
-        local field, expires = part.fields[n], expiries[ARGV[part[n] + 3]]
-        if expires ~= '' then
-          scores[size + 1], scores[size + 2] = expires, field
-          texts[size + 1], texts[size + 2] = field, '\n' .. expires .. middle .. ARGV[part[n] + 5]
-          size = size + 2
+-- Most records have the same expiry, and formatting a number is slow.
+local expiries, heads = {}, {}
+
+local function create_records(at, last)
+  while at <= last do
+    local shard, size = shards[ARGV[at]], ARGV[at + 1] + 0
+    local scores, texts, count = { '', '' }, { '', '' }, 0
+    for n = 1, size do
+      local field, expiry, rest = ARGV[at + 1 + n], ARGV[at + size + 2 * n], ARGV[at + size + 2 * n + 1]
+      if rest ~= '' then
+        if not expiries[expiry] then
+          expiries[expiry] = time_of(expiry)
+          heads[expiry] = record_head('', expiries[expiry], '')
         end
-      end
-      if size > 0 then
-        call('ZADD', part.expiry, unpack(scores, 1, size))
-        call('HSET', part.records, unpack(texts, 1, size))
+        scores[count + 1], scores[count + 2] = expiries[expiry], field
+        texts[count + 1], texts[count + 2] = field, heads[expiry] .. rest
+        count = count + 2
       end
     end
+    if count > 0 then
+      call('ZADD', shard.expiry, unpack(scores))
+      call('HSET', shard.records, unpack(texts))
+    end
+    at = at + 2 + 3 * size
   end
-  -- The writes of a commit precede its checks.
-  return rest, rest > first and ARGV[first + 3] ~= '=' and create
 end

@@ -4,6 +4,11 @@
 local call, match, sub = redis.call, string.match, string.sub
 local written_at = clock[1] .. sub('00000' .. clock[2], -6, -4)
 
+-- Returns the text of a record up to its version (see parts/record.lua).
+local function record_head(due, expires, place)
+  return due .. '\n' .. expires .. '\n' .. written_at .. '\n' .. place .. '\n'
+end
+
 -- Returns false, or the error of a full server, on which the script may then write anyway (see ../../parts/when-full.lua).
 local function probe_memory(key)
   local probe = redis.pcall('ZADD', key, 'XX', '0', '')
@@ -23,6 +28,11 @@ local function time_of(text)
   return text == '' and '' or time_text(sub(text, 2) + (sub(text, 1, 1) == '+' and math.floor(now) or 0))
 end
 
+local function remove_entries(shard, field, due, place)
+  if due ~= '' then call('ZREM', shard.due, member_of(field, due)) end
+  if place ~= '' then call('ZREM', shard.listed, member_of(field, place)) end
+end
+
 -- Most writes have the same times, and formatting a number is slow.
 local times, due, expires = '', '', ''
 
@@ -39,9 +49,8 @@ local function put(i, shard, old_due, old_place)
   if times == '' then
     call('HDEL', shard.records, field)
   else
-    call('HSET', shard.records, field, due .. '\n' .. expires .. '\n' .. written_at .. '\n' .. place .. '\n' .. ARGV[i + 4])
+    call('HSET', shard.records, field, record_head(due, expires, place) .. ARGV[i + 4])
   end
-  if old_due ~= '' and old_due ~= due then call('ZREM', shard.due, member_of(field, old_due)) end
-  if old_place ~= '' and old_place ~= place then call('ZREM', shard.listed, member_of(field, old_place)) end
+  remove_entries(shard, field, old_due ~= due and old_due or '', old_place ~= place and old_place or '')
   if expires == '' then call('ZREM', shard.expiry, field) end
 end

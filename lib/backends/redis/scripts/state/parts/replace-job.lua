@@ -1,11 +1,6 @@
--- Sets `queue` to the functions with which commit.lua changes any kind of job.
--- @derive-keys pending, delayed, leased, running, prioritized, unique, failed, bodies, place, limits, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
-local LOCATORS = base .. 'locators'
--- @include ../../parts/member, ../../parts/locate, ../../parts/ready, ../../parts/groups, ../../parts/store-job
--- @include ../../parts/notes, ../../parts/locators, ../../parts/ended, ../../parts/delivery, ../../parts/end-job
-queue = { running = running_member, ack = ack_job }
-
-function queue.replace(id, first, last)
+-- Removes the waiting job with this id, unless it is empty, and stores the jobs from ARGV[first] to ARGV[last]. It does
+-- both or neither, and returns an outcome of commit.lua.
+local function replace_job(id, first, last)
   local duplicates, found, cursor = {}, nil, nil
   if id ~= '' then
     local ARGV = { id, '', '' }
@@ -13,9 +8,9 @@ function queue.replace(id, first, last)
     found, cursor = search(id)
     if not found or RUNNING_OF[found.name] then return cursor and -1 or 0 end
   end
-  for from = first, last, 8 * VALUES_PER_COMMAND do
+  for from = first, last, 8 * JOBS_PER_COMMAND do
     local keys, ids, size = {}, {}, 0
-    for i = from, math.min(from + 8 * VALUES_PER_COMMAND - 1, last), 8 do
+    for i = from, math.min(from + 8 * JOBS_PER_COMMAND - 1, last), 8 do
       if ARGV[i + 2] ~= '' then keys[size + 1], ids[size + 1], size = ARGV[i + 2], ARGV[i + 3], size + 1 end
     end
     local holders = size > 0 and call('HMGET', UNIQUE, unpack(keys))
@@ -28,8 +23,4 @@ function queue.replace(id, first, last)
   local outcome = found and remove_job(found) or 1
   store_jobs(first, last, true)
   return outcome
-end
-
-function queue.tidy()
-  if has_freed_locator then remove_stale_locators() end
 end

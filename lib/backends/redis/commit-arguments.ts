@@ -1,0 +1,137 @@
+// The arguments of the scripts commit.lua, push-one.lua and ack.lua in scripts/state/, which describe their order.
+import {
+  areUniform,
+  CLAIMABLE_FEATURES,
+  type Commit,
+  type NewJob,
+  type ReserveClaim,
+  type StateCheck,
+  type StateWrite,
+} from '../../contract/index.js';
+import type { Argument } from './connection.js';
+import { queueKey } from './keyspace.js';
+import { argumentsOf, headOf, isOnlyTracked } from './member.js';
+import type { RedisReceipt } from './receipt.js';
+import { addWrite, fieldOf, notifiedBy, textOf, timeText } from './state/record-text.js';
+import { byShard, shardKey, shardOf } from './state/shards.js';
+
+/** A write, or a check if it has no `put`. */
+type WriteOrCheck = StateCheck & Partial<StateWrite>;
+
+/** A command in a script takes a limited number of values. */
+const RECORDS_PER_LIST = 250;
+const CLAIMABLE = JSON.stringify(CLAIMABLE_FEATURES);
+
+/** Whether the script can store the jobs without its code for keys, groups and other options. */
+function areSimpleJobs(jobs: readonly NewJob[]): boolean {
+  return jobs.length === 0 || (areUniform(jobs) && jobs.every(isOnlyTracked));
+}
+
+/** Whether the record must be absent, and gets nothing but an expiry, as the status of a new job does. */
+function isNewRecord({ ifVersion, put }: WriteOrCheck): boolean {
+  if (ifVersion !== null || put === null) return false;
+  return put === undefined || (put.expires !== undefined && (put.due ?? put.listed) === undefined);
+}
+
+/** Returns one commit with the effect of all, if they only store simple jobs and create different records. */
+export function mergePushes(changes: readonly Commit[]): Commit | undefined {
+  const writes: StateWrite[] = [];
+  const store: NewJob[] = [];
+  for (const change of changes) {
+    if (change.remove !== undefined || change.checks?.length || !change.writes.every(isNewRecord))
+      return undefined;
+    for (const write of change.writes) writes.push(write);
+    for (const job of change.store ?? []) store.push(job);
+  }
+  const areDistinct = new Set(writes.map(({ name }) => name)).size === writes.length;
+  return areDistinct && areSimpleJobs(store) ? { writes, store } : undefined;
+}
+
+/** Returns the keys and arguments of push-one.lua, if that script can apply the commit. */
+export function pushOneCall(
+  prefix: string,
+  notification: string,
+  { writes, checks, remove, store = [] }: Commit,
+): { keys: string[]; args: Argument[] } | undefined {
+  const [[write], [job]] = [writes, store];
+  if (!write?.put || !job || writes.length + store.length > 2 || remove || checks?.length) return undefined;
+  if (!isNewRecord(write) || write.put.notifies || !isOnlyTracked(job)) return undefined;
+  const shard = shardOf(write.name);
+  return {
+    keys: [
+      shardKey(prefix, shard, 'records'),
+      shardKey(prefix, shard, 'expiry'),
+      queueKey(prefix, job.queue, 'prioritized'),
+      queueKey(prefix, job.queue, 'locators'),
+    ],
+    args: [
+      notification,
+      fieldOf(write.kind, write.name),
+      timeText(write.put.expires),
+      textOf(write.put),
+      job.id,
+      `${headOf(job.header)}|${job.id}`,
+      job.body,
+    ],
+  };
+}
+
+export function addCommit(args: Argument[], { writes, checks = [], remove, store = [] }: Commit): void {
+  const records: readonly WriteOrCheck[] = checks.length === 0 ? writes : [...writes, ...checks];
+  const isNew = store.length > 0 || writes.some(({ ifVersion, put }) => ifVersion === null && put !== null);
+  const isPush = remove === undefined && areSimpleJobs(store);
+  const target = isPush ? store[0] && headOf(store[0].header) : remove?.id;
+  const setLength = beginCommit(args, writes);
+  // The last two are the lengths of the next two parts.
+  const listsAt = args.push(Number(isNew), isPush ? 'push' : 'store', target ?? '', 0, 0);
+  addNewRecords(args, records.filter(isNewRecord));
+  const writesAt = args.length;
+  for (const record of records) if (!isNewRecord(record)) addWriteOrCheck(args, record);
+  args[listsAt - 2] = writesAt - listsAt;
+  args[listsAt - 1] = args.length - writesAt;
+  for (const job of store) {
+    if (isPush) args.push(job.id, job.body);
+    else args.push(...argumentsOf(job));
+  }
+  setLength();
+}
+
+export function addAck(args: Argument[], prefix: string, receipt: RedisReceipt, change: Commit): void {
+  const setLength = beginCommit(args, change.writes);
+  args.push(queueKey(prefix, receipt.queue, ''), receipt.token);
+  for (const write of change.writes) addWriteOrCheck(args, write);
+  for (const check of change.checks ?? []) addWriteOrCheck(args, check);
+  setLength();
+}
+
+/** Returns the arguments of scripts/state/parts/claims.lua. */
+export function claimArguments(claim: ReserveClaim | undefined): Argument[] {
+  if (claim === undefined) return ['', '', '', ''];
+  const { run, startedAt, claimMs, worker, appVersion } = claim;
+  const fields = JSON.stringify({ run, startedAt, claimMs, worker, appVersion }).slice(1, -1);
+  return [claimMs, run, fields, CLAIMABLE];
+}
+
+/** Returns a function to call after the commit's last argument. */
+function beginCommit(args: Argument[], writes: readonly StateWrite[]): () => void {
+  const first = args.push(notifiedBy(writes), 0);
+  return () => void (args[first - 1] = args.length - first);
+}
+
+function addNewRecords(args: Argument[], records: readonly WriteOrCheck[]): void {
+  for (const [shard, ofShard] of byShard(records, ({ name }) => shardOf(name))) {
+    for (let from = 0; from < ofShard.length; from += RECORDS_PER_LIST) {
+      const list = ofShard.slice(from, from + RECORDS_PER_LIST);
+      args.push(shard + 1, list.length);
+      for (const { kind, name } of list) args.push(fieldOf(kind, name));
+      for (const { put } of list) args.push(timeText(put?.expires), put ? textOf(put) : '');
+    }
+  }
+}
+
+function addWriteOrCheck(args: Argument[], record: WriteOrCheck): void {
+  args.push(shardOf(record.name) + 1);
+  if (record.put === undefined)
+    args.push(fieldOf(record.kind, record.name), record.ifVersion ?? '', '=', '', '');
+  else addWrite(args, record as StateWrite);
+}
