@@ -98,6 +98,7 @@ const VARIANTS = [
   'sliced',
   'reversed',
   'with policy',
+  'several',
 ];
 
 /** A fetch from a shortlist renews no probe. */

@@ -96,6 +96,11 @@ export class NotificationThrottle {
     return admitted;
   }
 
+  /** Sends an admitted notification that the caller could not send itself. */
+  notifyNow(topic: string): void {
+    this.#sendNow(topic, this.#shortestMs);
+  }
+
   /** Sends the notifications that were held back, and waits for all that are in flight. */
   async close(): Promise<void> {
     for (const [topic, { held, ms }] of this.#intervals) if (held > 0) this.#sendNow(topic, ms);

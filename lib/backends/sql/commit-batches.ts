@@ -10,9 +10,11 @@ import { Blocked, failedAs, mayBeCausedByOneRequest } from './server-errors.js';
 import { notSettled, type SettleBatches } from './settle-batches.js';
 import { SqlBatcher } from './sql-batcher.js';
 import type { SqlClient } from './sql-client.js';
-import { applyChanges, type SqlCommit, CONFLICT } from './state/commits.js';
+import { applyChanges, CONFLICT, type Reserved, type SqlCommit } from './state/commits.js';
+import { PostgresqlState } from './state/postgresql-state.js';
 import { notWritten, type SqlStateStore } from './state/sql-state-store.js';
-import { columnsOf, keyOf } from './state/state-dialect.js';
+import { type Attempt, columnsOf, keyOf } from './state/state-dialect.js';
+import { asUniformPush, storeUniformPush } from './state/uniform-push.js';
 import { notStored } from './store-batches.js';
 
 /** So many characters of records weigh as much as a small job. */
@@ -44,7 +46,6 @@ export class CommitBatches {
   async commit({ writes, checks = [], remove, store = [], settle }: Commit): Promise<CommitOutcome> {
     if (store.length > 0) this.client.usage.pushedAt = Date.now();
     const { client, state, settlements, groups, notifications } = this;
-    const startedAt = store.length > 0 ? performance.now() : 0;
     if (remove && !isStorableId(remove.id)) return CONFLICT;
     for (const { header } of store) client.noteLease(header.leaseSeconds);
     if (groups.mustCheckTables(store)) await groups.checkTables();
@@ -63,7 +64,7 @@ export class CommitBatches {
       if (outcome.status !== 'applied') return outcome;
       // A stream of replacements would otherwise announce each cancellation by itself.
       state.notify(writes, remove !== undefined || (ack !== undefined && state.hasBacklog));
-      for (const queue of readyQueuesOf(store)) notifications.pushed(queue, startedAt);
+      for (const queue of readyQueuesOf(store)) notifications.local.notify(queue);
       if (remove && groups.isInUse) notifications.notify(remove.queue);
       if (receipt && groups.limitsConcurrency(receipt.queue)) notifications.notify(receipt.queue);
       return outcome;
@@ -75,8 +76,8 @@ export class CommitBatches {
   }
 
   /**
-   * Reserves together with the waiting acks, and alone if there are none or that finds no job. Acks that arrive meanwhile
-   * are held, because the worker is about to reserve again.
+   * Reserves together with the waiting acks, and alone if there are none or that may have missed jobs. Acks that arrive
+   * meanwhile are held, because the worker is about to reserve again.
    */
   async reserve(request: ReserveRequest, wanted?: ReserveClaim): Promise<readonly SqlRow[]> {
     const { client, settlements } = this;
@@ -90,9 +91,10 @@ export class CommitBatches {
     const releases = [settlements.batcher.hold(), commits?.hold()];
     try {
       const hasAcks = acks.length + changes.length > 0;
-      const rows = hasAcks ? await this.#reserveWith(next, request, claim, acks, changes) : [];
-      if (rows?.length) return rows;
-      return (rows && claim && (await this.#reserveWith(next, request, claim, [], []))) ?? (await alone());
+      const shared = hasAcks ? await this.#reserveWith(next, request, claim, acks, changes) : { rows: [] };
+      if (shared && (shared.rows.length > 0 || shared.areQueuesEmpty)) return shared.rows;
+      const claimed = shared && claim && (await this.#reserveWith(next, request, claim, [], []));
+      return claimed?.rows ?? (await alone());
     } finally {
       for (const release of releases) release?.();
     }
@@ -111,7 +113,7 @@ export class CommitBatches {
     claim: ReserveClaim | undefined,
     acks: Batch<FencedSettlement, boolean>,
     changes: Batch<SqlCommit, CommitOutcome>,
-  ): Promise<readonly SqlRow[] | null> {
+  ): Promise<Reserved | null> {
     const hasRecords = claim !== undefined || changes.length > 0;
     const startedAt = performance.now();
     let isUncommitted = false;
@@ -126,13 +128,13 @@ export class CommitBatches {
           ...requestsOf(changes),
         ];
         if (acks.length > 0 && !all.every(withoutOverlaps())) throw new Error('Two acks are for one job.');
-        const { rows, outcomes } = await applyChanges(attempt, all, { request, claim, committing });
-        this.state.hasBacklog = all.length > 0 && rows.length === request.limit;
+        const { outcomes, ...reserved } = await applyChanges(attempt, all, { request, claim, committing });
+        this.state.hasBacklog = all.length > 0 && reserved.rows.length === request.limit;
         resolveAll(changes, outcomes.slice(acks.length));
-        return { rows, removed: outcomes.map(({ status }) => status === 'applied') };
+        return { ...reserved, removed: outcomes.map(({ status }) => status === 'applied') };
       });
       resolveAll(acks, result.removed);
-      return result.rows;
+      return result;
     } catch (error) {
       const isOfRecords =
         hasRecords &&
@@ -165,14 +167,33 @@ export class CommitBatches {
       run: (changes, timeoutMs, wasBlocked) => {
         if (isSettlement) this.state.hasBacklog = false;
         const options = { acquireTimeoutMs: timeoutMs, wasBlocked, isSettlement };
-        const polled = wasBlocked && changes.length === 1 ? changes[0] : undefined;
-        return this.state.change(options, async (attempt) => {
-          if (polled?.writes.length && (await attempt.state.hasConflict(attempt.session, polled.writes)))
-            return [CONFLICT];
-          return (await applyChanges(attempt, changes)).outcomes;
-        });
+        return this.state.change(options, (attempt) => this.#apply(attempt, changes));
       },
     });
+  }
+
+  /** If the short form of some pushes meets a record or a lock, the next attempt decides for each of them. */
+  async #apply(attempt: Attempt, changes: readonly SqlCommit[]): Promise<readonly CommitOutcome[]> {
+    const { session, state, wasBlocked, wasDuplicate } = attempt;
+    const { notifications } = this;
+    if (state instanceof PostgresqlState && !wasBlocked && !wasDuplicate) {
+      const push = asUniformPush(changes);
+      if (push !== undefined) {
+        const now = await notifications.duringPush(readyQueuesOf(push.jobs), (options) =>
+          storeUniformPush(session, state, push, options),
+        );
+        return changes.map(() => ({ status: 'applied', now }));
+      }
+    }
+    const startedAt = performance.now();
+    const polled = wasBlocked && changes.length === 1 ? changes[0] : undefined;
+    if (polled?.writes.length && (await state.hasConflict(session, polled.writes))) return [CONFLICT];
+    const { outcomes } = await applyChanges(attempt, changes);
+    for (const [index, { store }] of changes.entries()) {
+      if (outcomes[index]?.status !== 'applied') continue;
+      for (const queue of readyQueuesOf(store)) notifications.pushed(queue, startedAt);
+    }
+    return outcomes;
   }
 }
 

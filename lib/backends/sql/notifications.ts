@@ -1,5 +1,6 @@
 import { endsWithin } from '../../internal/deadline.js';
 import { NotificationThrottle, Notifier } from '../../internal/notifier.js';
+import type { NotifyOptions } from './dialects/sql-dialect.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 import { Standby } from './standby.js';
@@ -137,22 +138,29 @@ export class Notifications {
     this.publish(queue);
   }
 
-  /** The same after a push that began at `startedAt`. Pushes without a pause are a stream, even if each commit is slow. */
-  pushed(queue: string, startedAt: number): void {
-    if (startedAt - this.#pushedAt > STREAM.gapMs) this.#pushingSince = startedAt;
-    this.#pushedAt = performance.now();
-    this.local.notify(queue);
-    if (this.#isEnabled) this.#throttle.notify(queue, startedAt - this.#pushingSince > STREAM.afterMs);
-  }
-
   /** Wakes the workers of other processes. */
   publish(queue: string): void {
     if (this.#isEnabled) this.#throttle.notify(queue);
   }
 
-  /** Returns the queues that the caller must notify itself, in the transaction that stores their jobs. */
-  admit(queues: Iterable<string>): ReadonlySet<string> {
-    return this.#throttle.admit(this.#isEnabled ? queues : []);
+  /** The same after a push that began at `startedAt`. Pushes without a pause are a stream, even if each commit is slow. */
+  pushed(queue: string, startedAt: number): void {
+    if (startedAt - this.#pushedAt > STREAM.gapMs) this.#pushingSince = startedAt;
+    this.#pushedAt = performance.now();
+    if (this.#isEnabled) this.#throttle.notify(queue, startedAt - this.#pushingSince > STREAM.afterMs);
+  }
+
+  /** The same for a push that can notify in its own transaction. It must have committed when its promise resolves. */
+  async duringPush<T>(queues: ReadonlySet<string>, push: (options: NotifyOptions) => Promise<T>): Promise<T> {
+    const startedAt = performance.now();
+    const admitted = this.#throttle.admit(this.#isEnabled ? queues : []);
+    let hasYielded = false;
+    const result = await push({ notify: admitted, onYield: () => (hasYielded = true) });
+    for (const queue of queues) {
+      if (!admitted.has(queue)) this.pushed(queue, startedAt);
+      else if (hasYielded) this.#throttle.notifyNow(queue);
+    }
+    return result;
   }
 
   /** Sends the notifications that were held back, and stops listening. */

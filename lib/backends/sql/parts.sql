@@ -66,6 +66,29 @@ removed as (
   where accepted.version is null and is_check is null and records.kind = accepted.kind and records.name = accepted.name
 )
 
+-- name: storeUniformJobs
+-- Stores one job, or several that differ only in id and body, in the order of the lists. None has a unique key.
+-- state: 0 (ready) or 1 (delayed). A list of bodies has a record separator (U+001E) before each.
+insert into kinetis_queue_jobs (
+  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, stored_at, body
+)
+select
+  /*if several: unnest */ (:id::text /*if several: [] */),
+  :queue::text, :state::smallint, clock.now + :delayMs::bigint, :rank::integer, :v::bigint, :serial::bigint,
+  :attempts::bigint, :deferrals::bigint, :graceRounds::bigint, :leaseSeconds::double precision, :priority::integer, clock.now,
+  /*if several: unnest((string_to_array( */ :body::text /*if several: , e'\x1e'))[2:]) */
+from (select kinetis_now() as now offset 0) as clock
+
+-- name: notifyWorkers
+-- Notifies the workers of `queue` at the commit. It sends nothing while the server's notification queue is nearly full, because
+-- that would fail the commit. Transactions that notify commit one at a time, each with its own wait for the disk. So with
+-- `mayYield`, it leaves the notification to the caller while another push has one, and returns 'yielded' (ADR 0053).
+case
+  when queue is null or pg_notification_queue_usage() >= 0.9 then ''
+  when :mayYield::integer = 1 and not pg_try_advisory_xact_lock(hashtext('kinetis notifies')) then 'yielded'
+  else pg_notify(:channel, queue)::text
+end
+
 -- name: leaseJob
 -- The assignments that lease a job without a group. leaseSeconds: the lease of a job that has none of its own.
 state = 2,

@@ -34,15 +34,13 @@ export class StoreBatches {
       async run(pushes, timeoutMs, wasBlocked) {
         // flat() is many times slower.
         const jobs = ([] as NewJob[]).concat(...pushes);
-        const queues = readyQueuesOf(jobs);
-        const admitted = notifications.admit(queues);
-        // Many pushes may be blocked, and each wait would delay the search for those that are not.
-        const options = wasBlocked ? { notify: admitted, lockWaitMs: 1 } : { notify: admitted };
-        const stored = await client.sessionUnlessBlocked(
-          (session, dialect) => dialect.insert(session, jobs, options),
-          { acquireTimeoutMs: timeoutMs },
-        );
-        for (const queue of queues) if (!admitted.has(queue)) notifications.publish(queue);
+        const stored = await notifications.duringPush(readyQueuesOf(jobs), (notifying) => {
+          // Many pushes may be blocked, and each wait would delay the search for those that are not.
+          const options = wasBlocked ? { ...notifying, lockWaitMs: 1 } : notifying;
+          return client.sessionUnlessBlocked((session, dialect) => dialect.insert(session, jobs, options), {
+            acquireTimeoutMs: timeoutMs,
+          });
+        });
         let next = 0;
         return pushes.map((push) => stored.slice(next, (next += push.length)));
       },

@@ -6,10 +6,13 @@ import { newJob, type NewJobFields, openBackend } from '../../support/sql/files.
 import { newPrivateMariadb } from '../../support/sql/private-mariadb.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { driverNamed, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
+import { trackedJob } from '../../support/sql/state.js';
 
 /** They need several statements on this server. */
 const manyJobs = (fields: NewJobFields = {}) =>
   Array.from({ length: 300 }, (_, n) => newJob({ ...fields, body: `secret ${n} '"\\ ? :id €😀\n` }));
+
+const manyTrackedJobs = () => Array.from({ length: 300 }, () => trackedJob());
 
 describe.runIf(isTested('mariadb'))('many uniform jobs through the mariadb driver', () => {
   let server: PrivateServer;
@@ -62,7 +65,17 @@ describe.runIf(isTested('mariadb'))('many uniform jobs through the mariadb drive
     await execute('set global max_prepared_stmt_count = 0');
     onTestFinished(async () => void (await execute('set global max_prepared_stmt_count = default')));
     await backend.store(manyJobs());
-    expect(await backend.count('mail')).toMatchObject({ ready: 300 });
+    await Promise.all(manyTrackedJobs().map((push) => backend.commit(push)));
+    expect(await backend.count('mail')).toMatchObject({ ready: 600 });
+    expect(await execute('select name from kinetis_queue_state_records')).toHaveLength(300);
+  });
+
+  it('leave no record if the last one fails', async () => {
+    const { backend, execute } = await open({ maxAllowedPacket: 2_048 });
+    const writes = manyTrackedJobs().flatMap((push) => push.writes);
+    await execute(`alter table kinetis_queue_state_records add check (name <> '${writes[299].name}')`);
+    await expect(backend.commit({ writes, store: manyJobs() })).rejects.toMatchObject({ errno: 4_025 });
+    expect(await execute('select name from kinetis_queue_state_records')).toEqual([]);
   });
 
   it.each([

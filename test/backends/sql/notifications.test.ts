@@ -4,9 +4,11 @@ import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
+import { started } from '../../support/processes/private-server.js';
+import { newPrivatePostgres } from '../../support/sql/private-postgres.js';
 import { isTested } from '../../support/servers.js';
 import { newJob, openBackend, openDatabase } from '../../support/sql/files.js';
-import { write } from '../../support/sql/state.js';
+import { trackedJob, write } from '../../support/sql/state.js';
 import { stopTimers, withTimersStopped } from '../../support/time.js';
 import {
   administer,
@@ -20,6 +22,17 @@ import {
 const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
 
 const driver = driverNamed('postgresql');
+
+const PUSHES: [string, (backend: SqlBackend, queue: string) => Promise<unknown>][] = [
+  ['a plain job', (backend, queue) => backend.store([newJob({ queue })])],
+  ['several jobs', (backend, queue) => backend.store([newJob({ queue }), newJob({ queue })])],
+  ['a job with a key', (backend, queue) => backend.store([newJob({ queue, uniqueKey: 'key' })])],
+  ['a tracked job', (backend, queue) => backend.commit(trackedJob({ queue }))],
+  [
+    'several tracked jobs',
+    (backend, queue) => Promise.all([1, 2].map(() => backend.commit(trackedJob({ queue })))),
+  ],
+];
 
 interface Two {
   readonly database: string;
@@ -52,13 +65,55 @@ async function untilListening({ worker }: Two): Promise<void> {
 }
 
 describe.runIf(isTested('postgres'))('notifications between processes on PostgreSQL', () => {
-  it('end the wait of a worker of another process', async () => {
+  it.for(PUSHES)('end the wait of a worker of another process after %s', async ([, push]) => {
     const two = await twoBackends();
     await untilListening(two);
     const waiting = two.worker.waitForWork(['mail'], WAIT);
-    await two.pusher.store([newJob()]);
+    await push(two.pusher, 'mail');
+    await waiting;
+    expect(await two.worker.reserve(['mail'], 1)).toHaveLength(1);
+  });
+
+  it('end that wait after tracked pushes of which one conflicts', async () => {
+    const two = await twoBackends();
+    const known = trackedJob();
+    await two.worker.commit({ writes: known.writes });
+    await untilListening(two);
+    const waiting = two.worker.waitForWork(['mail'], WAIT);
+    await Promise.all([known, trackedJob()].map((push) => two.pusher.commit(push)));
+    await vi.advanceTimersByTimeAsync(50);
     await waiting;
     expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
+  });
+
+  it('do not make a push wait for the commit of another, and still arrive', async () => {
+    // A commit that waits for a standby keeps its locks, as one does that waits for the disk.
+    const settings = ['synchronous_standby_names=absent', 'synchronous_commit=local', 'fsync=off'];
+    const server = await started(await newPrivatePostgres(settings.flatMap((setting) => ['-c', setting])));
+    onTestFinished(() => server.remove());
+    const address = { host: '127.0.0.1', port: server.port, user: 'postgres', database: 'postgres' };
+    const connection = { driver: 'postgresql', ...address } as const;
+    await migrateSqlQueue(connection);
+    const [admin, heard] = [new Client(address), new Set<string>()];
+    await admin.connect();
+    onTestFinished(() => admin.end());
+    admin.on('notification', ({ payload }) => heard.add(payload));
+    await admin.query(`
+      create function stall() returns trigger language plpgsql
+        as $$ begin set local synchronous_commit = on; return new; end $$;
+      create trigger stall before insert on kinetis_queue_jobs for each row when (new.queue = 'slow') execute function stall();
+      listen kinetis_queue_work`);
+    const slow = await openBackend({ connection });
+    const stalled = slow.store([newJob({ queue: 'slow' })]);
+    const stalling = "from pg_stat_activity where wait_event = 'SyncRep'";
+    await waitFor('the slow commit', async () => (await admin.query(`select ${stalling}`)).rowCount === 1);
+
+    const queues = PUSHES.map((_, index) => `queue-${index}`);
+    for (const [index, [, push]] of PUSHES.entries())
+      await push(await openBackend({ connection }), queues[index]);
+    await admin.query(`select pg_cancel_backend(pid) ${stalling}`);
+    await stalled;
+    await waitFor('a notification for each queue', () => queues.every((queue) => heard.has(queue)));
   });
 
   it('name a finished job only while a process waits for results', async () => {

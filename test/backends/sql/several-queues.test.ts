@@ -5,7 +5,7 @@ import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { describeOnEachServer, driverNamed } from '../../support/sql/servers.js';
-import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+import { CLAIM, databaseAt, describeOnEachDatabase, write } from '../../support/sql/state.js';
 import { countingWire, countRequests } from '../../support/sql/wire.js';
 import { stopTimers } from '../../support/time.js';
 
@@ -150,6 +150,31 @@ describe.runIf(isTested('postgres'))('a busy worker on PostgreSQL', () => {
     }
     expect(requests() - before).toBe(20);
   });
+
+  it.for(['plain', 'tracked'])(
+    'looks at its empty queues only once when it acks its last %s job',
+    async (kind) => {
+      const { connection, requests } = await countRequests(await newQueueDatabase(driverNamed('postgresql')));
+      const backend = await openBackend({ connection, prepareStatements: false, poolSize: 1 });
+      const next = () => backend.reserve(QUEUES, 2, kind === 'tracked' ? { claim: CLAIM } : {});
+      const cycle = async (): Promise<number> => {
+        await backend.store(jobsOn('low', 1));
+        const [{ receipt }] = await next();
+        const before = requests();
+        const acked =
+          kind === 'tracked'
+            ? backend.commit({ writes: [write(receipt.key, null)], settle: receipt })
+            : backend.settle([SETTLEMENTS.ack(receipt)]);
+        expect(await next()).toEqual([]);
+        await acked;
+        return requests() - before;
+      };
+      stopTimers();
+      await cycle();
+      expect(await cycle()).toBe(2);
+      expect(await backend.count('low')).toMatchObject({ ready: 0, reserved: 0 });
+    },
+  );
 });
 
 describeOnEachDatabase('idlePollSeconds', (driver) => {

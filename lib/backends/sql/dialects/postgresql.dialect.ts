@@ -27,11 +27,21 @@ import {
   inOrder,
   type InsertOptions,
   type AgeBatch,
+  type NotifyOptions,
   type PruningBatch,
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, isTrue, listsOf, type NamedStatements, run } from './statement.js';
+import {
+  all,
+  first,
+  isTrue,
+  listsOf,
+  type NamedStatements,
+  run,
+  type Statement,
+  type Values,
+} from './statement.js';
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -47,6 +57,7 @@ interface Search extends Partial<Candidates> {
   readonly queues?: readonly string[];
   /** The queues whose probe it renews. */
   readonly watched?: readonly string[];
+  readonly areQueuesEmpty?: boolean;
 }
 
 /** PostgreSQL 13 or later. A batch is sent as one array per column, which a single statement unnests. */
@@ -68,18 +79,51 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     jobs: readonly NewJob[],
     options: InsertOptions = {},
   ): Promise<boolean[]> {
-    const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
-    const body = this.bodiesOf(jobs);
-    const shared = { body, notify: [...notify], channel: this.notificationChannel, lockWaitMs };
     if (!jobs.some(hasGroup) && areUniform(jobs)) {
-      const id = jobs.map((job) => job.id);
-      await all(session, this.sql.insertUniform, { ...columnsOf(jobs[0], body), ...shared, id });
+      const statement = jobs.length === 1 ? this.sql.insertUniform : this.sql.insertUniformSeveral;
+      await this.storeUniform(session, statement, jobs, options);
       return jobs.map(() => true);
     }
-    const lists = listsOf(jobs.map((job) => columnsOf(job, '')));
-    const rows = await all(session, this.sql[insertOf(jobs)], { ...lists, ...shared, sentAt: Date.now() });
+    const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
+    const rows = await this.#notifying(session, this.sql[insertOf(jobs)], options, {
+      ...listsOf(jobs.map((job) => columnsOf(job, ''))),
+      body: this.bodiesOf(jobs),
+      notify: [...notify],
+      lockWaitMs,
+      sentAt: Date.now(),
+    });
     const stored = new Set(rows.map((row) => row['id']));
     return jobs.map(({ id }) => stored.has(id));
+  }
+
+  /** Runs a statement that includes `storeUniformJobs` and `notifyWorkers` of parts.sql. `others` are its other values. */
+  storeUniform(
+    session: SqlSession,
+    statement: Statement,
+    jobs: readonly [NewJob, ...NewJob[]],
+    options: NotifyOptions,
+    others: Values = {},
+  ): Promise<readonly SqlRow[]> {
+    const [job] = jobs;
+    const bodies = this.bodiesOf(jobs);
+    return this.#notifying(session, statement, options, {
+      ...columnsOf(job, jobs.length === 1 ? bodies.slice(SEPARATOR.length) : bodies),
+      ...others,
+      id: jobs.length === 1 ? job.id : jobs.map(({ id }) => id),
+      notify: [...(options.notify ?? [])].includes(job.queue) ? job.queue : null,
+    });
+  }
+
+  async #notifying(
+    session: SqlSession,
+    statement: Statement,
+    { onYield }: NotifyOptions,
+    values: Values,
+  ): Promise<readonly SqlRow[]> {
+    Object.assign(values, { channel: this.notificationChannel, mayYield: Number(onYield !== undefined) });
+    const rows = await all(session, statement, values);
+    if (rows.some((row) => row['notification'] === 'yielded')) onYield?.();
+    return rows;
   }
 
   bodiesOf(jobs: readonly NewJob[]): string {
@@ -127,9 +171,10 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
 
   override readonly ackAndReserve: AckAndReserve = async (session, request, acks, committing) => {
     const search = await this.#searchFor(session, request);
+    const { areQueuesEmpty } = search;
     committing();
     if (!search.queues?.length && !search.listed?.length && !request.records)
-      return { rows: [], removed: await this.settle(session, acks) };
+      return { rows: [], removed: await this.settle(session, acks), areQueuesEmpty };
     const sentAt = performance.now();
     const found = await this.#next(session, request, acks, search);
     const rows = leasedRows(found, request.queues);
@@ -144,6 +189,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       rows,
       removed: acks.map(({ receipt }) => keys?.has(receipt.key) ?? true),
       now: claimsOf(found)[0],
+      areQueuesEmpty,
     };
   };
 
@@ -152,7 +198,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     if (this.shortlists.applyTo(request)) return this.shortlists.candidates(session, request, probe);
     const { queues, limit } = request;
     if (limit === 0 || this.#maySkipProbe(request)) return { queues, watched: this.#probes.aging(queues) };
-    return { queues: (await probe(queues)).open };
+    const { open } = await probe(queues);
+    return { queues: open, areQueuesEmpty: open.length === 0 };
   }
 
   #maySkipProbe({ queues }: ReserveRequest): boolean {

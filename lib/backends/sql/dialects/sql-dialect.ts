@@ -79,6 +79,8 @@ export type AckAndReserve = (
   readonly rows: readonly SqlRow[];
   readonly removed: readonly boolean[];
   readonly now?: number | undefined;
+  /** True if a probe has just found no job to reserve. Otherwise a plain reserve may find jobs that this one has missed. */
+  readonly areQueuesEmpty?: boolean | undefined;
 }>;
 
 /** The tables that a call reads while it waits in a transaction. */
@@ -109,9 +111,14 @@ export interface CallersTransaction {
   ) => Promise<T>;
 }
 
-export interface InsertOptions {
+export interface NotifyOptions {
   /** The queues whose workers are notified at the commit, if the database has notifications. */
   readonly notify?: Iterable<string>;
+  /** Lets the push notify no one while another push does so. It then calls this, and the caller must notify after the commit. */
+  readonly onYield?: () => void;
+}
+
+export interface InsertOptions extends NotifyOptions {
   /** Set in the caller's transaction. MySQL and MariaDB then wait for a lock as long as the caller's session does. */
   readonly caller?: CallersTransaction;
   /** PostgreSQL's longest wait for a unique key that an open transaction holds. Defaults to 25 ms. */

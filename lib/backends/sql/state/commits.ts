@@ -5,9 +5,9 @@ import {
   type NewJob,
   type ReserveClaim,
 } from '../../../contract/index.js';
-import type { FencedSettlement, ReserveRequest } from '../dialects/sql-dialect.js';
+import type { AckAndReserve, FencedSettlement, ReserveRequest } from '../dialects/sql-dialect.js';
 import { all, listsOf, type Values } from '../dialects/statement.js';
-import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import type { SqlSession } from '../executor/sql-executor.js';
 import { changeJob } from '../groups/grouped-jobs.js';
 import { columnsOf } from '../job-row.js';
 import { removeTogether } from '../remove-jobs.js';
@@ -30,7 +30,9 @@ export interface SharedReserve {
   readonly committing: () => void;
 }
 
-type Applied = { readonly outcomes: readonly CommitOutcome[]; readonly rows: readonly SqlRow[] };
+export type Reserved = Pick<Awaited<ReturnType<AckAndReserve>>, 'rows' | 'areQueuesEmpty'>;
+
+type Applied = Reserved & { readonly outcomes: readonly CommitOutcome[] };
 
 export const CONFLICT = { status: 'conflict' } as const;
 const NO_RESERVE: SharedReserve = {
@@ -39,14 +41,18 @@ const NO_RESERVE: SharedReserve = {
 };
 const ROLL_BACK = new Error('A part of a change has failed.');
 /** As long as a push waits for a key, and a settlement for a row. */
-const LOCK_WAIT_MS = 25;
+export const LOCK_WAIT_MS = 25;
 /** A status must outlast its claim by this much, or the worker writes it with a new expiry. */
 const KEPT_AFTER_CLAIM_MS = 86_400_000;
 /** Matches the end of a body. */
 const CLAIMABLE = `"requires":\\[(?:"(?:${CLAIMABLE_FEATURES.join('|')})",?)+]}$`;
 
 /** Applies each change wholly or not at all. They must not overlap, and either all or none of them have an ack. */
-export function applyChanges(attempt: Attempt, changes: readonly SqlCommit[], reserve?: SharedReserve) {
+export function applyChanges(
+  attempt: Attempt,
+  changes: readonly SqlCommit[],
+  reserve?: SharedReserve,
+): Promise<Applied> {
   const { session, state } = attempt;
   if (!(state instanceof PostgresqlState) || changes.some(({ isGrouped }) => isGrouped))
     return inTransaction(attempt, changes, reserve);
@@ -76,14 +82,14 @@ async function inNextStatement(
   if (changes.length === 0)
     return { outcomes: [], rows: await queue.reserve(session, { records, ...request }) };
   const acks = changes.map(({ ack }) => ack as FencedSettlement);
-  const { rows, removed, now } = await queue.ackAndReserve(
+  const { rows, removed, now, areQueuesEmpty } = await queue.ackAndReserve(
     session,
     { records, ...request },
     acks,
     committing,
   );
   const applied = { status: 'applied', now: Number(now) } as const;
-  return { rows, outcomes: removed.map((isRemoved) => (isRemoved ? applied : CONFLICT)) };
+  return { rows, areQueuesEmpty, outcomes: removed.map((isRemoved) => (isRemoved ? applied : CONFLICT)) };
 }
 
 async function inCommitStatement(

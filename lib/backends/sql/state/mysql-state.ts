@@ -5,6 +5,7 @@ import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import { all, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
+  areUniformRecords,
   type Attempt,
   type GroupEnd,
   type LeaseRequest,
@@ -16,6 +17,9 @@ import {
 
 /** Anything that has the kind and the name of a record, such as a write or a row. */
 type Keyed = { readonly kind?: unknown; readonly name?: unknown };
+
+/** From this many records, the bulk protocol saves more than preparing its statement costs. */
+const MANY_RECORDS = 50;
 
 const KEYS: Packing<string> = { textOf: (text) => text, fixedBytes: 1 };
 
@@ -188,9 +192,12 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     const chunks = await this.queue.server.split(session, writes, ROWS);
     const valuesOf = (write: WriteColumns) =>
       names.map((name) => (name === 'now' ? now : write[name as keyof WriteColumns]));
+    // The driver would send rows with values of different types as several statements.
+    const isBulk = !caller && tail === '' && writes.length >= MANY_RECORDS && areUniformRecords(writes);
     const written: (readonly WriteColumns[])[] = [];
     const runChunks = async (): Promise<void> => {
       for (const chunk of chunks) {
+        if (isBulk && (await session.runBulk?.(sql, chunk.map(valuesOf)))) continue;
         await session.run(`${head}${chunk.map(() => row).join(', ')}${tail}`, chunk.flatMap(valuesOf));
         written.push(chunk);
       }

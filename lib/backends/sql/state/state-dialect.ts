@@ -151,6 +151,21 @@ export function columnsOf(
   };
 }
 
+/** Whether the writes create records that differ only in name and value, and only expire, as the statuses of new jobs do. */
+export function areUniformRecords(
+  writes: readonly WriteColumns[],
+): writes is readonly [WriteColumns, ...WriteColumns[]] {
+  const [first] = writes;
+  if (first === undefined || first.expiresInMs === null) return false;
+  return writes.every(
+    ({ kind, version, expiresInMs, ifVersion, group, dueAt, dueInMs }) =>
+      kind === first.kind &&
+      version === first.version &&
+      expiresInMs === first.expiresInMs &&
+      (ifVersion ?? group ?? dueAt ?? dueInMs) === null,
+  );
+}
+
 export function keyOf({ kind, name }: StateCheck): string {
   return `${kind}\n${name}`;
 }

@@ -16,7 +16,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   promote: { limit: 500 },
   reserve: {},
   insert: {},
-  insertUniform: {},
+  insertUniformSeveral: {},
   remove: held,
   next: { seq: HELD, tokens: held.token, onlyToken: null },
   nextListed: {
@@ -96,7 +96,7 @@ interface PlanNode {
   readonly Plans?: readonly PlanNode[];
 }
 
-const INSERTS: readonly StatementName[] = ['insert', 'insertUniform'];
+const INSERTS: readonly StatementName[] = ['insert', 'insertUniformSeveral'];
 
 /**
  * Runs a prepared statement, rolls it back, and returns the parts of its plan that grow with the backlog. `mode` is a

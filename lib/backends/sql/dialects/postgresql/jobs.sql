@@ -2,7 +2,6 @@
 -- Stores jobs in the order of the lists, and skips a job whose unique key is held in its queue. The workers of the queues in
 -- `notify` are notified at the commit, if any job was stored. state: 0 (ready) or 1 (delayed).
 -- body: the bodies, with a record separator (U+001E) before each. An array literal would have to escape every quote.
--- No notification is sent while the server's notification queue is nearly full, because it would fail the commit.
 -- lockWaitMs: the longest wait for a key that an open transaction holds, unless the session has a shorter lock_timeout.
 -- The setting is restored afterwards, because the statement may run in the caller's transaction.
 -- Result: the ids of the jobs that were stored, and one null.
@@ -40,37 +39,20 @@ with
     returning id
   ),
   notified as materialized (
-    select case when pg_notification_queue_usage() < 0.9 then pg_notify(:channel, queue) end
+    select @include notifyWorkers as notification
     from unnest(:notify::text[]) as given (queue)
   ),
   restored as materialized (
     select set_config('lock_timeout', previous, true) from limited, (select count(*) from stored) as finished
   )
-select id, (select count(*) from notified) as notified from stored
+select id, (select max(notification) from notified) as notification from stored
 union all
 select null, null from restored;
 
 -- name: insertUniform
--- Stores jobs that differ only in id and body, in the order of the lists. None has a unique key, so all are stored and no
--- ids are returned. The workers of the queues in `notify` are notified at the commit.
--- state: 0 (ready) or 1 (delayed). body: the bodies, with a record separator (U+001E) before each.
--- No notification is sent while the server's notification queue is nearly full, because it would fail the commit.
-with
-  stored as (
-    insert into kinetis_queue_jobs (
-      id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, stored_at, body
-    )
-    select
-      unnest(:id::text[]), :queue::text, :state::smallint, clock.now + :delayMs::bigint, :rank::integer, :v::bigint,
-      :serial::bigint, :attempts::bigint, :deferrals::bigint, :graceRounds::bigint, :leaseSeconds::double precision,
-      :priority::integer, clock.now, unnest((string_to_array(:body, e'\x1e'))[2:])
-    from (select kinetis_now() as now offset 0) as clock
-  ),
-  notified as materialized (
-    select case when pg_notification_queue_usage() < 0.9 then pg_notify(:channel, queue) end
-    from unnest(:notify::text[]) as given (queue)
-  )
-select count(*) as notified from notified;
+-- All jobs are stored, so no ids are returned.
+with stored as (@include storeUniformJobs)
+select @include notifyWorkers as notification from (select :notify::text as queue) as given;
 
 -- name: probe
 -- Checks, without a lock, whether each queue has work. Result: queue, ready, due, grouped, paused.

@@ -131,6 +131,22 @@ union all
 -- The counts put these writes before `stored`, which runs after the main query.
 select null, null, null, kinetis_now() where (select count(*) from created) /*if removing: + (select count(*) from gone) */ >= 0;
 
+-- name: push
+-- The shortcut of `commit` for uniform jobs, each with a new record that has the job's id as its name. It locks nothing first,
+-- and fails as a duplicate if one of the records has a row. value: given as the bodies are. Result: now.
+with
+  accepted as (
+    select
+      /*if several: unnest */ (:id::text /*if several: [] */) as name,
+      /*if several: unnest((string_to_array( */ :value::text /*if several: , e'\x1e'))[2:]) */ as value,
+      :kind::text as kind, :version::text as version, now as updated_at, now + :expiresInMs::bigint as expires_at,
+      null::bigint as due_at, null as list_group, null::bigint as list_position, false as has_row
+    from (select kinetis_now() as now, set_config('lock_timeout', :lockWaitMs::text, true) offset 0) as once
+  ),
+  created as (@include createRecords),
+  stored as (@include storeUniformJobs)
+select kinetis_now() as now, @include notifyWorkers as notification from (select :notify::text as queue) as given;
+
 -- name: postpone
 -- Moves the due time of the records that still have their versions. given: a JSON list of [name, version].
 -- It skips locked rows. The limit forces one index lookup for each record.
