@@ -155,13 +155,13 @@ export function columnsOf(
 export function areUniformRecords(
   writes: readonly WriteColumns[],
 ): writes is readonly [WriteColumns, ...WriteColumns[]] {
-  const [first] = writes;
-  if (first === undefined || first.expiresInMs === null) return false;
+  const [model] = writes;
+  if (model === undefined || model.expiresInMs === null) return false;
   return writes.every(
     ({ kind, version, expiresInMs, ifVersion, group, dueAt, dueInMs }) =>
-      kind === first.kind &&
-      version === first.version &&
-      expiresInMs === first.expiresInMs &&
+      kind === model.kind &&
+      version === model.version &&
+      expiresInMs === model.expiresInMs &&
       (ifVersion ?? group ?? dueAt ?? dueInMs) === null,
   );
 }
