@@ -1,4 +1,4 @@
-// The arguments of the scripts commit.lua, push-one.lua and ack.lua in scripts/state/, which describe their order.
+// The arguments of the scripts commit.lua and ack.lua in scripts/state/, which describe their order.
 import {
   areUniform,
   CLAIMABLE_FEATURES,
@@ -13,7 +13,7 @@ import { queueKey } from './keyspace.js';
 import { argumentsOf, headOf, isOnlyTracked } from './member.js';
 import type { RedisReceipt } from './receipt.js';
 import { addWrite, fieldOf, notifiedBy, textOf, timeText } from './state/record-text.js';
-import { byShard, shardKey, shardOf } from './state/shards.js';
+import { byShard, shardOf } from './state/shards.js';
 
 /** A write, or a check if it has no `put`. */
 type WriteOrCheck = StateCheck & Partial<StateWrite>;
@@ -33,57 +33,32 @@ function isNewRecord({ ifVersion, put }: WriteOrCheck): boolean {
   return put === undefined || (put.expires !== undefined && (put.due ?? put.listed) === undefined);
 }
 
-/** Returns one commit with the effect of all, if they only store simple jobs and create different records. */
+/** Returns the commits as one, if each is the usual tracked push: a simple job, and a new record with its id as the name. */
 export function mergePushes(changes: readonly Commit[]): Commit | undefined {
   const writes: StateWrite[] = [];
   const store: NewJob[] = [];
   for (const change of changes) {
-    if (change.remove !== undefined || change.checks?.length || !change.writes.every(isNewRecord))
+    const [write, job] = [change.writes[0], change.store?.[0]];
+    if (change.writes.length > 1 || change.store?.length !== 1 || change.remove || change.checks?.length)
       return undefined;
-    for (const write of change.writes) writes.push(write);
-    for (const job of change.store ?? []) store.push(job);
+    if (!write || write.name !== job?.id || !isNewRecord(write) || write.put?.notifies) return undefined;
+    writes.push(write);
+    store.push(job);
   }
-  const areDistinct = new Set(writes.map(({ name }) => name)).size === writes.length;
+  const areDistinct = new Set(store.map(({ id }) => id)).size === store.length;
   return areDistinct && areSimpleJobs(store) ? { writes, store } : undefined;
 }
 
-/** Returns the keys and arguments of push-one.lua, if that script can apply the commit. */
-export function pushOneCall(
-  prefix: string,
-  notification: string,
-  { writes, checks, remove, store = [] }: Commit,
-): { keys: string[]; args: Argument[] } | undefined {
-  const [[write], [job]] = [writes, store];
-  if (!write?.put || !job || writes.length + store.length > 2 || remove || checks?.length) return undefined;
-  if (!isNewRecord(write) || write.put.notifies || !isOnlyTracked(job)) return undefined;
-  const shard = shardOf(write.name);
-  return {
-    keys: [
-      shardKey(prefix, shard, 'records'),
-      shardKey(prefix, shard, 'expiry'),
-      queueKey(prefix, job.queue, 'prioritized'),
-      queueKey(prefix, job.queue, 'locators'),
-    ],
-    args: [
-      notification,
-      fieldOf(write.kind, write.name),
-      timeText(write.put.expires),
-      textOf(write.put),
-      job.id,
-      `${headOf(job.header)}|${job.id}`,
-      job.body,
-    ],
-  };
-}
-
-export function addCommit(args: Argument[], { writes, checks = [], remove, store = [] }: Commit): void {
+export function addCommit(args: Argument[], change: Commit, isMerged = false): void {
+  const { writes, checks = [], remove, store = [] } = change;
   const records: readonly WriteOrCheck[] = checks.length === 0 ? writes : [...writes, ...checks];
   const isNew = store.length > 0 || writes.some(({ ifVersion, put }) => ifVersion === null && put !== null);
-  const isPush = remove === undefined && areSimpleJobs(store);
+  const isPush = isMerged || (remove === undefined && areSimpleJobs(store));
+  const action = isMerged ? 'merged' : isPush ? 'push' : 'store';
   const target = isPush ? store[0] && headOf(store[0].header) : remove?.id;
   const setLength = beginCommit(args, writes);
   // The last two are the lengths of the next two parts.
-  const listsAt = args.push(Number(isNew), isPush ? 'push' : 'store', target ?? '', 0, 0);
+  const listsAt = args.push(Number(isNew), action, target ?? '', 0, 0);
   addNewRecords(args, records.filter(isNewRecord));
   const writesAt = args.length;
   for (const record of records) if (!isNewRecord(record)) addWriteOrCheck(args, record);

@@ -9,7 +9,7 @@ import {
   storeWeightOf,
 } from '../../contract/index.js';
 import { type Batch, Batchers, rejectAll, requestsOf } from '../../internal/batcher.js';
-import { addAck, addCommit, claimArguments, mergePushes, pushOneCall } from './commit-arguments.js';
+import { addAck, addCommit, claimArguments, mergePushes } from './commit-arguments.js';
 import type { Argument, Purpose } from './connection.js';
 import { type Keyspace, queueKey, type ScriptRunner } from './keyspace.js';
 import type { Notifications } from './notifications.js';
@@ -29,6 +29,7 @@ const UNSUPPORTED: CommitOutcome = { status: 'unsupported' };
 
 /** Outcomes in a script's reply. */
 const CONFLICT = 0;
+const APPLIED = 1;
 const MAY_HAVE_FREED_GROUP = 2;
 
 const BATCH_LIMITS = {
@@ -50,8 +51,6 @@ export class Commits {
   readonly #notifications: Notifications;
   readonly #sizeLimit: SizeLimit;
   readonly #withReserve = new Map<Script, Script>();
-  /** The batches of `others` that have no response yet. */
-  #inFlight = 0;
   readonly others = new Batchers<Commit, CommitOutcome>((queue) => ({
     ...BATCH_LIMITS,
     earlyCount: EARLY_COUNT,
@@ -120,44 +119,26 @@ export class Commits {
       request.store?.some((job) => this.#notifications.isDueSoon(job)),
     );
     const notification = isSoon && remote.admit([queue]).has(queue) ? `${channel} ${queue}` : '';
-    this.#inFlight += 1;
     await this.#answer(batch, () => this.#apply(queue, requestsOf(batch), notification));
-    this.#inFlight -= 1;
     if (isSoon) local.notify(queue);
     if (isSoon && notification === '') remote.notify(queue);
   }
 
-  /**
-   * Tries the usual pushes in a short form first: a single one with its own script, and several as one commit. If that meets
-   * a record, or a key of the wrong type, it changes nothing. The cause may concern only one push, so each then decides for itself.
-   */
+  /** Returns the time and an outcome for each change. The usual pushes go as one commit, so that they share their commands. */
   async #apply(queue: string, changes: readonly Commit[], notification: string): Promise<unknown[]> {
-    const [now, outcome = CONFLICT] = (await this.#runShortForm(queue, changes, notification)) ?? [];
-    if (outcome === CONFLICT || replyCodeOf(outcome) === 'WRONGTYPE')
-      return this.#runCommits(queue, changes, notification);
-    return [now, ...changes.map(() => outcome)];
-  }
-
-  #runShortForm(
-    queue: string,
-    changes: readonly Commit[],
-    notification: string,
-  ): Promise<unknown[]> | undefined {
-    if (changes.length > 1) {
-      const merged = mergePushes(changes);
-      return merged && this.#runCommits(queue, [merged], notification);
-    }
-    // Another script would overtake the batches before it, if the server must first be sent theirs.
-    if (this.#inFlight > 1) return undefined;
-    const { connection, prefix } = this.#keyspace;
-    const call = pushOneCall(prefix, notification, changes[0] as Commit);
-    return call && runScript(connection, STATE_SCRIPTS.pushOne, call.keys, call.args);
-  }
-
-  #runCommits(queue: string, changes: readonly Commit[], notification: string): Promise<unknown[]> {
-    const args: Argument[] = [notification];
-    for (const change of changes) addCommit(args, change);
-    return runScript(this.#keyspace.connection, STATE_SCRIPTS.commit, this.#keysOf(queue), args);
+    const run = (commits: readonly Commit[], isMerged = false): Promise<unknown[]> => {
+      const args: Argument[] = [notification];
+      for (const commit of commits) addCommit(args, commit, isMerged);
+      return runScript(this.#keyspace.connection, STATE_SCRIPTS.commit, this.#keysOf(queue), args);
+    };
+    const merged = changes.length > 1 ? mergePushes(changes) : undefined;
+    if (merged === undefined) return run(changes);
+    const [now, outcome] = await run([merged], true);
+    // Nothing was stored, and the key with other data may concern only some of the pushes.
+    if (replyCodeOf(outcome) === 'WRONGTYPE') return run(changes);
+    if (!Array.isArray(outcome)) return [now, ...changes.map(() => outcome)];
+    const taken = new Set(outcome.map(String));
+    return [now, ...merged.writes.map(({ name }) => (taken.has(name) ? CONFLICT : APPLIED))];
   }
 
   /** Returns the result of the reserve, if `script` has one. */

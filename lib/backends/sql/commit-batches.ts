@@ -76,8 +76,8 @@ export class CommitBatches {
   }
 
   /**
-   * Reserves together with the waiting acks, and alone if there are none or that may have missed jobs. Acks that arrive
-   * meanwhile are held, because the worker is about to reserve again.
+   * Reserves together with the waiting acks. It reserves alone if no acks wait, or if the shared reserve may have missed jobs.
+   * Acks that arrive meanwhile are held, because the worker is about to reserve again.
    */
   async reserve(request: ReserveRequest, wanted?: ReserveClaim): Promise<readonly SqlRow[]> {
     const { client, settlements } = this;

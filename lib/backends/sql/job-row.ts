@@ -268,6 +268,14 @@ interface BodyOptions {
   readonly without?: string;
 }
 
+/** Joins the values of a batch on PostgreSQL. JSON never contains it, and any other text that does is stored as base64. */
+export const SEPARATOR = '\u001E';
+
+/** Returns the texts as one parameter. Each follows a separator, because PostgreSQL would split a lone empty text into nothing. */
+export function joinTexts(texts: readonly (string | null)[]): string {
+  return ['', ...texts].join(SEPARATOR);
+}
+
 export function encodeStoredBody(
   body: string | Uint8Array,
   { asciiOnly = false, without }: BodyOptions = {},

@@ -143,14 +143,14 @@ export class Notifications {
     if (this.#isEnabled) this.#throttle.notify(queue);
   }
 
-  /** The same after a push that began at `startedAt`. Pushes without a pause are a stream, even if each commit is slow. */
+  /** Publishes a push that began at `startedAt`. Pushes without a pause are a stream, even if each commit is slow. */
   pushed(queue: string, startedAt: number): void {
     if (startedAt - this.#pushedAt > STREAM.gapMs) this.#pushingSince = startedAt;
     this.#pushedAt = performance.now();
     if (this.#isEnabled) this.#throttle.notify(queue, startedAt - this.#pushingSince > STREAM.afterMs);
   }
 
-  /** The same for a push that can notify in its own transaction. It must have committed when its promise resolves. */
+  /** Runs and publishes a push that can notify in its own transaction. It must have committed when its promise resolves. */
   async duringPush<T>(queues: ReadonlySet<string>, push: (options: NotifyOptions) => Promise<T>): Promise<T> {
     const startedAt = performance.now();
     const admitted = this.#throttle.admit(this.#isEnabled ? queues : []);

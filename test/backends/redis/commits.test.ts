@@ -247,15 +247,22 @@ describe.runIf(isTested('redis'))('tracked pushes without options on Redis', () 
     expect((await take(backend, 300)).filter(({ claimedAt }) => claimedAt)).toHaveLength(300);
   });
 
-  it('keep their order within a tick, although the server knows only the script for a single push', async () => {
+  it('keep their order although the server has forgotten its scripts', async () => {
     const server = await privateRedis();
     const [backend, client] = [await openRedis({ url: server.url }), clientOf(server)];
-    for (let count = 3; count <= 70; count += 1) {
-      const jobs = many(count);
+    for (const counts of [
+      [1, 33],
+      [1, 65],
+      [33, 1],
+    ]) {
       await client.multi().flushall().script('FLUSH').exec();
-      await pushEach(backend, jobs.slice(0, 1));
-      await pushEach(backend, jobs.slice(1));
-      expect(await readyIds(backend)).toEqual(jobs.map(({ id }) => id));
+      const [first, second] = counts.map(many);
+      await pushEach(backend, first);
+      const pushing = pushEach(backend, second);
+      await new Promise((resolve) => process.nextTick(resolve));
+      const last = many(2);
+      await Promise.all([pushing, pushEach(backend, last)]);
+      expect(await readyIds(backend)).toEqual([...first, ...second, ...last].map(({ id }) => id));
     }
   });
 
@@ -282,17 +289,19 @@ describe.runIf(isTested('redis'))('tracked pushes without options on Redis', () 
     expect(shapes).toEqual(jobs.map(() => shapes[3]));
   });
 
-  it('conflict only for the job that has a record', async () => {
+  it('conflict only for the job that has a record, and the others keep their order', async () => {
     const backend = await openRedis({ prefix: newPrefix().prefix });
-    const [known, ...others] = many(3);
-    expect(await pushEach(backend, [known])).toMatchObject([APPLIED]);
+    const [known, other, ...rest] = many(100);
+    await pushEach(backend, [known]);
+    await backend.commit({ writes: [status(other.id, null, 'other')] });
     expect(await pushEach(backend, [known])).toEqual([CONFLICT]);
-    expect(await pushEach(backend, [others[0], known, others[1]])).toMatchObject([
-      APPLIED,
-      CONFLICT,
-      APPLIED,
-    ]);
-    expect(await readyIds(backend)).toEqual([known, ...others].map(({ id }) => id));
+    expect(await pushEach(backend, [known, other])).toEqual([CONFLICT, CONFLICT]);
+    const jobs = rest.toSpliced(5, 0, other);
+    expect(await pushEach(backend, jobs)).toMatchObject(
+      jobs.map((job) => (job === other ? CONFLICT : APPLIED)),
+    );
+    expect(await readyIds(backend)).toEqual([known, ...rest].map(({ id }) => id));
+    expect([await versionOf(backend, other), await versionOf(backend, rest[5])]).toEqual(['other', 'new']);
   });
 
   it('store a job once if it is pushed twice in one tick', async () => {

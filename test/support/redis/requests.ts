@@ -11,8 +11,7 @@ export function redisRequests(): RequestReader {
     const calls = ({ sha, source }: { readonly sha: string; readonly source: string }): boolean =>
       bytes.includes(sha) || bytes.includes(source);
     const settles = [SCRIPTS.ack, SCRIPTS.settle, STATE_SCRIPTS.ack].some(calls);
-    const writes =
-      settles || [SCRIPTS.store, SCRIPTS.storePlain, STATE_SCRIPTS.commit, STATE_SCRIPTS.pushOne].some(calls);
+    const writes = settles || [SCRIPTS.store, SCRIPTS.storePlain, STATE_SCRIPTS.commit].some(calls);
     return { writes, commits: writes, purpose: settles ? 'settlement' : writes ? 'push' : null };
   };
 }

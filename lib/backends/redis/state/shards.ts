@@ -31,7 +31,7 @@ export function shardOf(name: string): number {
   return ((hash >>> 16) ^ (hash & 0xff_ff)) % SHARDS.length;
 }
 
-export function shardKey(prefix: string, shard: number, key: ShardKey): string {
+function shardKey(prefix: string, shard: number, key: ShardKey): string {
   return `${prefix}:state:{${shard}}:${key}`;
 }
 

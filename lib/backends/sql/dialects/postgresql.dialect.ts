@@ -6,6 +6,8 @@ import { isInboxRow } from '../inbox/failed-rows.js';
 import {
   columnsOf,
   encodeStoredBody,
+  joinTexts,
+  SEPARATOR,
   extensionMsOf,
   hasGroup,
   insertOf,
@@ -48,9 +50,6 @@ const PROMOTION_BATCH_SIZE = 500;
 
 /** Long enough for another push of the same key to commit. The settlement statements wait as long for a row. */
 const LOCK_WAIT_MS = 25;
-
-/** Precedes each body of an insert. JSON never contains it, and any other body that does is stored as base64. */
-const SEPARATOR = '\x1e';
 
 /** Where `next` looks for jobs: in queues, or among the jobs of shortlists. */
 interface Search extends Partial<Candidates> {
@@ -105,9 +104,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     others: Values = {},
   ): Promise<readonly SqlRow[]> {
     const [job] = jobs;
-    const bodies = this.bodiesOf(jobs);
     return this.#notifying(session, statement, options, {
-      ...columnsOf(job, jobs.length === 1 ? bodies.slice(SEPARATOR.length) : bodies),
+      ...columnsOf(job, jobs.length === 1 ? this.#bodyOf(job) : this.bodiesOf(jobs)),
       ...others,
       id: jobs.length === 1 ? job.id : jobs.map(({ id }) => id),
       notify: [...(options.notify ?? [])].includes(job.queue) ? job.queue : null,
@@ -127,8 +125,11 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   }
 
   bodiesOf(jobs: readonly NewJob[]): string {
-    const encoding = { asciiOnly: this.asciiOnly, without: SEPARATOR };
-    return ['', ...jobs.map((job) => encodeStoredBody(job.body, encoding))].join(SEPARATOR);
+    return joinTexts(jobs.map((job) => this.#bodyOf(job)));
+  }
+
+  #bodyOf({ body }: NewJob): string {
+    return encodeStoredBody(body, { asciiOnly: this.asciiOnly, without: SEPARATOR });
   }
 
   promote(session: SqlSession, queue: string): Promise<unknown> {

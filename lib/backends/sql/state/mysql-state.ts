@@ -192,7 +192,7 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     const chunks = await this.queue.server.split(session, writes, ROWS);
     const valuesOf = (write: WriteColumns) =>
       names.map((name) => (name === 'now' ? now : write[name as keyof WriteColumns]));
-    // The driver would send rows with values of different types as several statements.
+    // The driver would send rows with values of different types as several statements. Only a caller needs `written`.
     const isBulk = !caller && tail === '' && writes.length >= MANY_RECORDS && areUniformRecords(writes);
     const written: (readonly WriteColumns[])[] = [];
     const runChunks = async (): Promise<void> => {

@@ -3,12 +3,12 @@ import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import { all, first, listsOf, run, type Statement, type Values } from '../dialects/statement.js';
 import { withoutLongWaits } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { SEPARATOR } from '../job-row.js';
 import {
   type Attempt,
   columnsOf,
   type GroupEnd,
   type Query,
-  SEPARATOR,
   StateDialect,
   type StateStatements,
   type WriteColumns,

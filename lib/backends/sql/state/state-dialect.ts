@@ -2,7 +2,7 @@ import type { StateCheck, StatePlace, StateRecord, StateTime, StateWrite } from 
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, type NamedStatements, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { decodeStoredBody, encodeStoredBody } from '../job-row.js';
+import { decodeStoredBody, encodeStoredBody, SEPARATOR } from '../job-row.js';
 import type { STATE_STATEMENTS } from './statements.generated.js';
 
 export type StateStatements<Name extends SqlDialect['name']> = keyof (typeof STATE_STATEMENTS)[Name];
@@ -123,9 +123,6 @@ export abstract class StateDialect<Name extends string = never> {
     return { now: Number(now), nextDueAt: dueAt === null ? null : Number(dueAt) };
   }
 }
-
-/** No column contains it, so it can join the values of a batch. */
-export const SEPARATOR = '\u001E';
 
 export function columnsOf(
   { kind, name, ifVersion, put }: StateCheck & Partial<StateWrite>,

@@ -2,9 +2,10 @@
 import { areUniform, type NewJob } from '../../../contract/index.js';
 import type { NotifyOptions } from '../dialects/sql-dialect.js';
 import type { SqlSession } from '../executor/sql-executor.js';
+import { joinTexts } from '../job-row.js';
 import { LOCK_WAIT_MS, type SqlCommit } from './commits.js';
 import type { PostgresqlState } from './postgresql-state.js';
-import { areUniformRecords, SEPARATOR, type WriteColumns } from './state-dialect.js';
+import { areUniformRecords, type WriteColumns } from './state-dialect.js';
 
 /** Uniform jobs and uniform records. Each record has the id of its job as the name. */
 export interface UniformPush {
@@ -42,7 +43,7 @@ export async function storeUniformPush(
       kind,
       version,
       expiresInMs,
-      value: jobs.length === 1 ? value : ['', ...records.map((record) => record.value)].join(SEPARATOR),
+      value: jobs.length === 1 ? value : joinTexts(records.map((record) => record.value)),
       lockWaitMs: LOCK_WAIT_MS,
     },
   );

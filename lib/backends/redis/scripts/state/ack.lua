@@ -6,7 +6,7 @@
 -- queue's keys that precedes 'pending', the token, and its writes. For a reserve, the arguments of parts/claims.lua follow,
 -- and then its own.
 -- Result: the time, an outcome for each commit, and the result of the reserve unless that failed. An outcome is 1 if
--- applied, 0 for a conflict, or an error.
+-- applied, 0 for a conflict, or an error. An error of the whole request comes instead of the result.
 -- @include ../../parts/packed, ../../parts/now, record, put, commits
 -- The queue of the current commit. `acked` has the tokens that close_queue() must still remove.
 local base, RUNNING, queue, acked

@@ -3,28 +3,42 @@
 -- There is one such key for each shard, and then `pending` of the queue, if there is one. Other keys are derived.
 -- ARGV: a notification (a channel, a space and the queue, or empty), and then the commits (see parts/commits.lua). Each has
 --   1 if it adds a job or a record, which a full server rejects, and otherwise 0
---   'push' and the fields 1 to 9 that its jobs share, or 'store' and the id of a job to remove (or empty)
+--   'push' or 'merged', and the fields 1 to 9 that its jobs share. Or 'store', and the id of a job to remove (or empty).
 --   the numbers of arguments that its new records and its other writes take
 --   its new records (see parts/new-records.lua), and its other writes (see parts/commits.lua)
---   for each job, the id and the body after 'push', or the 8 values of ../parts/store-job.lua after 'store'
+--   for each job, the id and the body, or the 8 values of ../parts/store-job.lua after 'store'
+-- 'merged' stands for separate pushes, each of one job and one record with its id as the name. A conflict leaves out only that push.
 -- Result: the time, and an outcome for each commit: 1 if applied (2 if it may have freed a group), 0 for a conflict, the ids
--- of duplicates, -1 if a removal needs a scan, or an error.
--- @include ../../parts/packed, ../../parts/now, ../../parts/formats, record, put, commits, new-records
-local JOBS_PER_COMMAND = 250
+-- of duplicates or of the pushes that were left out, -1 if a removal needs a scan, or an error. An error of the whole request
+-- comes instead of the result.
+-- @include ../../parts/packed, ../../parts/now, ../../parts/formats, record, put
 local base, queue = sub(KEYS[5] or '', 1, -#'pending' - 1), nil
 
--- Stores tracked jobs that have no delay, priority, key, group or large body.
-local function push(shared_fields, first, last)
+-- Notifications are optional, so a forbidden PUBLISH is not an error.
+local function notify_workers()
+  if ARGV[1] ~= '' then redis.pcall('PUBLISH', match(ARGV[1], '(%S+) (.*)')) end
+end
+
+-- @include push-one, commits, new-records
+local JOBS_PER_COMMAND = 250
+
+-- Stores tracked jobs that have no delay, priority, key, group or large body, apart from those whose ids are in `taken`.
+local function push(shared_fields, first, last, taken)
   for from = first, last, 2 * JOBS_PER_COMMAND do
-    local members, locators = { '', '' }, { '', '' }
+    local members, locators, count = { '', '' }, { '', '' }, 0
     for i = from, math.min(from + 2 * JOBS_PER_COMMAND - 1, last), 2 do
-      local id, since, n = ARGV[i], due_after(0), i - from
-      local head = member_head(shared_fields .. '|' .. id, since, '', '')
-      members[n + 1], members[n + 2] = since, head .. ARGV[i + 1]
-      locators[n + 1], locators[n + 2] = id, locator_of('prioritized', since, head)
+      if not taken[ARGV[i]] then
+        local id, since = ARGV[i], due_after(0)
+        local head = member_head(shared_fields .. '|' .. id, since, '', '')
+        members[count + 1], members[count + 2] = since, head .. ARGV[i + 1]
+        locators[count + 1], locators[count + 2] = id, locator_of('prioritized', since, head)
+        count = count + 2
+      end
     end
-    call('ZADD', base .. 'prioritized', unpack(members))
-    redis.pcall('HSET', base .. 'locators', unpack(locators))
+    if count > 0 then
+      call('ZADD', base .. 'prioritized', unpack(members))
+      redis.pcall('HSET', base .. 'locators', unpack(locators))
+    end
   end
   return 1
 end
@@ -39,22 +53,23 @@ local function commit(at, last)
   local lists = at + 5
   local writes = lists + ARGV[at + 3]
   local jobs = writes + ARGV[at + 4]
-  if not are_absent(lists, writes - 1) or not check_writes(writes, jobs - 1) then return 0 end
+  local taken = leave_out_taken(lists, writes - 1)
+  if #taken > 0 and action ~= 'merged' or not check_writes(writes, jobs - 1) then return 0 end
   if when_full and is_new then return when_full end
 
   -- The jobs come first. If the script stops midway, no record may describe a job that was not stored.
   if action == 'store' then queue = queue or open_queue() end
-  local outcome = (action == 'store' and queue.replace or push)(target, jobs, last)
+  local outcome = (action == 'store' and queue.replace or push)(target, jobs, last, taken)
   if outcome == 1 or outcome == 2 then
     create_records(lists, writes - 1)
     apply_writes(writes, jobs - 1)
   end
-  return outcome
+  return #taken > 0 and taken or outcome
 end
 
 local rejection = run_commits(commit, 2, #ARGV)
 if rejection then return rejection end
--- Leftover locators are harmless, and notifications are optional.
+-- Leftover locators are harmless.
 if queue then pcall(queue.tidy) end
-if ARGV[1] ~= '' then redis.pcall('PUBLISH', match(ARGV[1], '(%S+) (.*)')) end
+notify_workers()
 return result

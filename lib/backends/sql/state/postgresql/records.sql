@@ -133,7 +133,7 @@ select null, null, null, kinetis_now() where (select count(*) from created) /*if
 
 -- name: push
 -- The shortcut of `commit` for uniform jobs, each with a new record that has the job's id as its name. It locks nothing first,
--- and fails as a duplicate if one of the records has a row. value: given as the bodies are. Result: now.
+-- and fails as a duplicate if one of the records has a row. value: given as the bodies are. Result: now, notification.
 with
   accepted as (
     select

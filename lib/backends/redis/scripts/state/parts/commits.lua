@@ -9,7 +9,7 @@ local when_full
 -- Adds the key of an index to `shard`, after a check of its type.
 local function open_index(shard, name)
   if shard[name] then return end
-  local key = sub(shard.records, 1, -#'records' - 1) .. name
+  local key = index_key(shard.records, name)
   if when_full == nil then when_full = probe_memory(key) else call('ZCARD', key) end
   shard[name] = key
 end

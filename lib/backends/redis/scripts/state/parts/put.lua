@@ -4,6 +4,11 @@
 local call, match, sub = redis.call, string.match, string.sub
 local written_at = clock[1] .. sub('00000' .. clock[2], -6, -4)
 
+-- Returns the key of an index, such as 'expiry', in the shard with this key of records.
+local function index_key(records, name)
+  return sub(records, 1, -#'records' - 1) .. name
+end
+
 -- Returns the text of a record up to its version (see parts/record.lua).
 local function record_head(due, expires, place)
   return due .. '\n' .. expires .. '\n' .. written_at .. '\n' .. place .. '\n'
