@@ -334,6 +334,14 @@ describe.runIf(isTested('redis'))('tracked pushes without options on Redis', () 
     expect(await readyIds(backend)).toEqual([accepted.id]);
   });
 
+  it.for([1, 3])('are refused if the user may not write (%i at once)', async (count) => {
+    const server = await privateRedis();
+    await clientOf(server).acl('SETUSER', 'default', '-zadd');
+    const backend = await openRedis({ url: server.url });
+    const jobs = many(count);
+    expect(await pushEach(backend, jobs)).toMatchObject(jobs.map(() => REFUSED));
+  });
+
   it.for([1, 3])('leave nothing on a full server (%i at once)', async (count) => {
     const server = await privateRedis();
     const backend = await openRedis({ url: server.url });
