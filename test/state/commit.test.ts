@@ -72,6 +72,19 @@ function singleCommits(): void {
     expect(await reserveIds()).toEqual(store.map(({ id }) => id));
   });
 
+  it('leaves a checked record as it is, although the check was made from a write', async () => {
+    await create('a', 'b');
+    const checks = [
+      write('a', '1', null),
+      write('b', '1', '2'),
+      write('c', null, '2', { expires: { inMs: 60_000 } }),
+    ];
+    for (const jobs of [{}, { settle: (await reserved()).receipt }, { store: [job()] }]) {
+      expect(await commit({ checks, ...jobs })).toBe('applied');
+      expect(await versions('a', 'b', 'c')).toEqual(['1', '1', null]);
+    }
+  });
+
   it.for<[string, () => Partial<Commit>]>([
     ['creates an existing record', () => ({ writes: [write('other', null, '2')] })],
     ['updates another version', () => ({ writes: [write('other', '0', '2')] })],

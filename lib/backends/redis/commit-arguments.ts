@@ -27,6 +27,12 @@ function areSimpleJobs(jobs: readonly NewJob[]): boolean {
   return jobs.length === 0 || (areUniform(jobs) && jobs.every(isOnlyTracked));
 }
 
+/** A caller may pass a write as a check, so its `put` is dropped. */
+function recordsOf({ writes, checks = [] }: Commit): readonly WriteOrCheck[] {
+  if (checks.length === 0) return writes;
+  return [...writes, ...checks.map(({ kind, name, ifVersion }) => ({ kind, name, ifVersion }))];
+}
+
 /** Whether the record must be absent, and gets nothing but an expiry, as the status of a new job does. */
 function isNewRecord({ ifVersion, put }: WriteOrCheck): boolean {
   if (ifVersion !== null || put === null) return false;
@@ -50,8 +56,8 @@ export function mergePushes(changes: readonly Commit[]): Commit | undefined {
 }
 
 export function addCommit(args: Argument[], change: Commit, isMerged = false): void {
-  const { writes, checks = [], remove, store = [] } = change;
-  const records: readonly WriteOrCheck[] = checks.length === 0 ? writes : [...writes, ...checks];
+  const { writes, remove, store = [] } = change;
+  const records = recordsOf(change);
   const isNew = store.length > 0 || writes.some(({ ifVersion, put }) => ifVersion === null && put !== null);
   const isPush = isMerged || (remove === undefined && areSimpleJobs(store));
   const action = isMerged ? 'merged' : isPush ? 'push' : 'store';
@@ -74,8 +80,7 @@ export function addCommit(args: Argument[], change: Commit, isMerged = false): v
 export function addAck(args: Argument[], prefix: string, receipt: RedisReceipt, change: Commit): void {
   const setLength = beginCommit(args, change.writes);
   args.push(queueKey(prefix, receipt.queue, ''), receipt.token);
-  for (const write of change.writes) addWriteOrCheck(args, write);
-  for (const check of change.checks ?? []) addWriteOrCheck(args, check);
+  for (const record of recordsOf(change)) addWriteOrCheck(args, record);
   setLength();
 }
 

@@ -6,14 +6,14 @@ import { isInboxRow } from '../inbox/failed-rows.js';
 import {
   columnsOf,
   encodeStoredBody,
-  joinTexts,
-  SEPARATOR,
   extensionMsOf,
   hasGroup,
   insertOf,
+  joinTexts,
   printable,
   queuesOf,
   returnOf,
+  SEPARATOR,
 } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import { storedStackOf } from '../stored-stack.js';
