@@ -283,7 +283,9 @@ describe.runIf(isTested('redis'))('tracked pushes without options on Redis', () 
           await client.hget(`${shard}:records`, field),
           await client.zscore(`${shard}:expiry`, field),
         ];
-        return parts.map((part) => part.replaceAll(id, 'id').replaceAll(/\d{10,}(\.\d+)?/g, 'time'));
+        return parts.map((part) =>
+          part.replaceAll(id, 'id').replaceAll(/\d{10,}(\.\d+)?|[\d-]+T[\d:.]+Z/g, 'time'),
+        );
       }),
     );
     expect(shapes).toEqual(jobs.map(() => shapes[3]));
