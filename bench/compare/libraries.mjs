@@ -14,7 +14,7 @@ const PUSHES = ['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'];
 const PRODUCERS = ['producers.busy', 'producers.slow'];
 const PEER = [...DRAINS, 'slowHandler', 'slowNetwork', ...PUSHES, ...PRODUCERS, 'latency', 'idle'];
 /** The measurements of a library that keeps the status of each job. */
-const KEPT = [...DRAINS, ...PUSHES, ...PRODUCERS, 'result'];
+const KEPT = [...DRAINS, ...PUSHES, ...PRODUCERS];
 /** The measurements of our BullMQ classes, and of the native jobs that they are compared with. */
 const OF_CLASSES = [...DRAINS, 'enqueue.one', 'enqueue.bulk'];
 /** With a prefetch, the concurrency hardly matters. */
@@ -61,7 +61,7 @@ const prefetch = setup('prefetch', { prefetch: PREFETCH }, PREFETCHING, {
   process: 'prefetch',
 });
 const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob'], { isOptional: true });
-const tracked = setup('tracked', { tracked: true }, KEPT, {
+const tracked = setup('tracked', { tracked: true }, [...KEPT, 'result'], {
   title: 'Kinetis Queue',
   process: 'tracked',
   keepsJobs: true,
@@ -107,7 +107,7 @@ export const comparisons = {
         against: 'tracked',
         name: 'bullmq-keeping-jobs',
         options: { keepsJobs: true },
-        only: KEPT,
+        only: [...KEPT, 'result'],
       }),
       peer('redis', 'nestjs-bullmq', undefined, {
         package: undefined,
@@ -134,7 +134,11 @@ export const comparisons = {
       }),
       peer('postgres', 'graphile-worker', 'Graphile Worker'),
       peer('postgres', 'bullmq-postgres', 'BullMQ', { package: 'bullmq' }),
-      peer('postgres', 'pg-boss', 'pg-boss', { keepsJobs: true, against: 'tracked', only: KEPT }),
+      peer('postgres', 'pg-boss', 'pg-boss', {
+        keepsJobs: true,
+        against: 'tracked',
+        only: [...KEPT, 'idle'],
+      }),
       hundredQueues,
       control,
     ],

@@ -79,7 +79,7 @@ function fasterPeers(results) {
     const names = better.map(({ result, peer }) =>
       peer.package === 'bullmq' ? `${peer.title} on ${titleOf(result)}` : peer.title,
     );
-    return `- ${claim} ${better.length === compared.length ? 'every other library' : list(names)}.`;
+    return `- ${claim} ${better.length === compared.length ? 'every other library' : list(unique(names))}.`;
   };
   return [
     lines,
@@ -102,15 +102,17 @@ function spreadOf(results) {
 
 /** What the ratio of two equal libraries comes to. */
 function controlOf(results) {
-  const ratios = results
-    .flatMap((result) => Object.keys(TIMED).map((name) => ratioIn(result, name, 'ours', 'control')))
-    .filter((ratio) => ratio !== null);
-  const range = (values) => `${Math.min(...values).toFixed(2)} to ${Math.max(...values).toFixed(2)}`;
-  return (
-    'As a control, a second copy of Kinetis Queue took Drain 10 and Push 1 on every backend. ' +
-    `The median ratios between the two copies were ${range(ratios.map(({ median }) => median))}, ` +
-    `and those of single rounds ${range(ratios.flatMap(({ min, max }) => [min, max]))}.`
-  );
+  const columns = ['drain.c10', 'enqueue.one'];
+  const rows = results.map((result) => [
+    titleOf(result),
+    ...columns
+      .map((name) => ratioIn(result, name, 'ours', 'control'))
+      .map((ratio) => (ratio === null ? '' : spreadText(ratio))),
+  ]);
+  return [
+    'As a control, Kinetis Queue is compared with a second copy of itself. A ratio to another library is no more exact than these:',
+    table([['Backend', ...columns.map((name) => TIMED[name])], ...rows]),
+  ].join('\n\n');
 }
 
 function setup(results) {
@@ -125,13 +127,14 @@ function setup(results) {
   return [
     `Each figure is the median of ${all(({ rounds }) => String(rounds))} rounds of ${all(({ effort }) => String(effort.ms / 1_000))} seconds, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
     spreadOf(results),
-    controlOf(results),
     ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
     '',
     `- Machine: ${all(({ machine }) => machine)}, which workers and servers share, on ${all(({ startedAt }) => startedAt.slice(0, 10))}.`,
     `- Servers: ${list(results.filter(({ backend }) => backend !== 'memory').map(({ server }) => server))}.`,
     `- Libraries: ${list(versions.map((entry) => entry.join(' ')))}.`,
     `- Node: ${list(nodes)}.`,
+    '',
+    controlOf(results),
   ].join('\n');
 }
 
