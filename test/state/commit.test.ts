@@ -61,7 +61,8 @@ function singleCommits(): void {
     const put = { value: `'"\\\n\t é😀`, due: { at: 1 }, listed: { group: 'group', position: 1 } };
     const outcome = await backend.commit({
       writes: [write('created', null, '2', put), write('updated', '1', '2'), write('deleted', '1', null)],
-      checks: [check('checked', '1'), check('absent', null)],
+      // Callers also pass writes as checks, which must not be applied.
+      checks: [write('checked', '1', null), write('absent', null, '2', { expires: { inMs: 60_000 } })],
       store,
     });
     const { records } = await backend.stateStore().list(kind, 'group', { limit: 5 });
@@ -70,19 +71,6 @@ function singleCommits(): void {
     expect(await backend.stateStore().claimDue(kind, { limit: 5, leaseMs: 1 })).toMatchObject({ records });
     expect(await versions('updated', 'deleted', 'checked', 'absent')).toEqual(['2', null, '1', null]);
     expect(await reserveIds()).toEqual(store.map(({ id }) => id));
-  });
-
-  it('leaves a checked record as it is, although the check was made from a write', async () => {
-    await create('a', 'b');
-    const checks = [
-      write('a', '1', null),
-      write('b', '1', '2'),
-      write('c', null, '2', { expires: { inMs: 60_000 } }),
-    ];
-    for (const jobs of [{}, { settle: (await reserved()).receipt }, { store: [job()] }]) {
-      expect(await commit({ checks, ...jobs })).toBe('applied');
-      expect(await versions('a', 'b', 'c')).toEqual(['1', '1', null]);
-    }
   });
 
   it.for<[string, () => Partial<Commit>]>([
@@ -222,12 +210,13 @@ function commitsOfOneTick(): void {
   });
 
   it.for(['applied', 'conflict'])('reserves the next job in the tick of an ack (%s)', async (status) => {
-    await create('a');
+    await create('a', 'checked');
     const [{ receipt }, next, isApplied] = [await reserved(), job(), status === 'applied'];
     await backend.store([next]);
-    const ack = commit({ writes: [write('a', isApplied ? '1' : '0', '2')], settle: receipt });
+    const checks = [write('checked', '1', null)];
+    const ack = commit({ writes: [write('a', isApplied ? '1' : '0', '2')], checks, settle: receipt });
     expect(await Promise.all([ack, reserveIds()])).toEqual([status, [next.id]]);
-    expect(await versions('a')).toEqual([isApplied ? '2' : '1']);
+    expect(await versions('a', 'checked')).toEqual([isApplied ? '2' : '1', '1']);
     expect(await backend.count(queue)).toMatchObject({ reserved: isApplied ? 1 : 2 });
   });
 }
