@@ -7,7 +7,7 @@ import * as real from 'bullmq';
 import { defer } from 'rxjs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
-import { priorityOf, queueNameOf } from '../../lib/bullmq/stored-job.js';
+import { priorityOf, queueNameOf } from '../../lib/bullmq/jobs/stored-job.js';
 import { connectQueue, defineJob, InvalidQueueArgumentException, memory } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';

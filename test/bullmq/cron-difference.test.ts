@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue } from '../../lib/bullmq.js';
-import { cronDifferenceOf, newerCronSyntaxOf } from '../../lib/bullmq/cron-difference.js';
+import { cronDifferenceOf, newerCronSyntaxOf } from '../../lib/bullmq/schedulers/cron-difference.js';
 import { memory } from '../../lib/index.js';
 
 const require = createRequire(import.meta.url);

@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import { Cluster, Redis } from 'ioredis';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Queue, Worker } from '../../lib/bullmq.js';
-import { EqualClients } from '../../lib/bullmq/equal-clients.js';
+import { EqualClients } from '../../lib/bullmq/connection/equal-clients.js';
 import { waitFor } from '../support/eventually.js';
 import type { PrivateRedis } from '../support/redis/private-server.js';
 import { clientOf, privateCluster, privateRedis } from '../support/redis/queue.js';

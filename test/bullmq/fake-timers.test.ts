@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { SharedInterval } from '../../lib/bullmq/shared-interval.js';
+import { SharedInterval } from '../../lib/bullmq/connection/shared-interval.js';
 import { DEADLINE_MS } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
 import { HOUR, useSite } from './support/program.js';

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { addJobs } from '../../lib/bullmq/add-jobs.js';
-import { findNative } from '../../lib/bullmq/find-jobs.js';
-import { QueueBinding } from '../../lib/bullmq/queue-binding.js';
-import { digestOf, storedJobOf } from '../../lib/bullmq/stored-job.js';
+import { addJobs } from '../../lib/bullmq/jobs/add-jobs.js';
+import { findNative } from '../../lib/bullmq/jobs/find-jobs.js';
+import { QueueBinding } from '../../lib/bullmq/connection/queue-binding.js';
+import { digestOf, storedJobOf } from '../../lib/bullmq/jobs/stored-job.js';
 import { sleep } from '../../lib/internal/time.js';
 import { job, openSite } from '../support/site.js';
 import { useVirtualTime } from '../support/time.js';

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
-import { classOf } from '../../lib/bullmq/stored-job.js';
+import { classOf } from '../../lib/bullmq/jobs/stored-job.js';
 import { Keys } from '../../lib/features/keys/index.js';
 import { OutcomeUnknown } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';

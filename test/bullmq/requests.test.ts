@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { SqlClient } from '../../lib/backends/sql/sql-client.js';
-import { findJob } from '../../lib/bullmq/find-jobs.js';
+import { findJob } from '../../lib/bullmq/jobs/find-jobs.js';
 import { isTested } from '../support/servers.js';
 import { node } from './support/flow-scenarios.js';
 import { ended, HOUR, useSite } from './support/program.js';

@@ -2,8 +2,8 @@
 // The tests repeat their calls in many orders.
 import { describe, expect, it, vi } from 'vitest';
 import * as bullmq from '../../lib/bullmq.js';
-import { loadJob } from '../../lib/bullmq/job.js';
-import { retryingJobs } from '../../lib/bullmq/retry-jobs.js';
+import { loadJob } from '../../lib/bullmq/classes/job.js';
+import { retryingJobs } from '../../lib/bullmq/jobs/retry-jobs.js';
 import { ConnectionFailed, memory } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { type Interceptor, wrap } from '../support/feature-fixture.js';

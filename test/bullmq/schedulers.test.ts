@@ -1,7 +1,7 @@
 // @module-tag fast
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue, Worker } from '../../lib/bullmq.js';
-import { storedSchedulerOf } from '../../lib/bullmq/stored-scheduler.js';
+import { storedSchedulerOf } from '../../lib/bullmq/schedulers/stored-scheduler.js';
 import { memory } from '../../lib/index.js';
 import { ended, HOUR } from './support/program.js';
 

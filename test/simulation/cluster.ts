@@ -2,7 +2,7 @@
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as bullmq from '../../lib/bullmq.js';
-import { unlinked } from '../../lib/bullmq/native-handlers.js';
+import { unlinked } from '../../lib/bullmq/running/native-handlers.js';
 import {
   connectQueue,
   JobFailedPermanently,

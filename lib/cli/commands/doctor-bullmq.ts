@@ -1,7 +1,7 @@
 import { type Queue, QueueAdmin } from '../../api/index.js';
 import { RedisBackend } from '../../backends/redis/redis.backend.js';
-import { leftBehindIn } from '../../bullmq/left-behind.js';
-import { queueNameOf } from '../../bullmq/stored-job.js';
+import { leftBehindIn } from '../../bullmq/connection/left-behind.js';
+import { queueNameOf } from '../../bullmq/jobs/stored-job.js';
 import { warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { shellWord } from '../terminal.js';

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RedisConnection } from '../../../lib/backends/redis/connection.js';
-import { Destination } from '../../../lib/cli/export/destination.js';
+import { Destination } from '../../../lib/cli/bullmq/export/destination.js';
 import { isTested } from '../../support/servers.js';
 import { HOUR, killed } from '../import/fixture.js';
 import { STORES } from '../support/stores.js';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import * as bullmq6 from 'bullmq';
 import * as bullmq5 from 'bullmq-5';
 import { onTestFinished } from 'vitest';
-import { labelOf, queueNameOf } from '../../../lib/bullmq/stored-job.js';
+import { labelOf, queueNameOf } from '../../../lib/bullmq/jobs/stored-job.js';
 import type { BrowsingBackend, StoredJob } from '../../../lib/contract/index.js';
 import { jobIn } from '../../../lib/queue/index.js';
 import { newPrefix } from '../../support/redis/queue.js';

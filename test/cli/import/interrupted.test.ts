@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RedisConnection } from '../../../lib/backends/redis/connection.js';
 import { NoResponse } from '../../../lib/backends/redis/server-errors.js';
-import { Source } from '../../../lib/cli/import/source.js';
+import { Source } from '../../../lib/cli/bullmq/import/source.js';
 import { isTested } from '../../support/servers.js';
 import { commandLine, jsonOf } from '../support/command-line.js';
 import { kinetisQueue } from '../support/kinetis-queue.js';

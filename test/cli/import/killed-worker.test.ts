@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { Source } from '../../../lib/cli/import/source.js';
+import { Source } from '../../../lib/cli/bullmq/import/source.js';
 import { isTested } from '../../support/servers.js';
 import { closing, HOUR, importFixture } from './fixture.js';
 

@@ -1,6 +1,6 @@
 // The job schedulers and flows of the BullMQ classes.
 import { FlowProducer, Queue, UnrecoverableError, Worker } from '../../../lib/bullmq.js';
-import { unlinked } from '../../../lib/bullmq/native-handlers.js';
+import { unlinked } from '../../../lib/bullmq/running/native-handlers.js';
 import { sleep } from '../clock.js';
 import type { Drill } from './drill.js';
 
