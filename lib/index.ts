@@ -34,7 +34,7 @@ export {
   JobSucceeded,
   OnJobEvent,
 } from './events/index.js';
-export { JobNotCompletedException } from './contract/completion.js';
+export { JobNotCompletedException } from './contract/built-in/completion.js';
 export * from './contract/exceptions.js';
 export * from './contract/tracking-exceptions.js';
 

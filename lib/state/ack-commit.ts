@@ -1,6 +1,6 @@
 import {
   type CommitOutcome,
-  type CommittingBackend,
+  type BuiltInBackend,
   failedSettlement,
   type Receipt,
   type SettleOutcome,
@@ -23,10 +23,10 @@ export class AckCommit {
   isApplied = false;
 
   readonly #client: StateClient;
-  readonly #backend: CommittingBackend;
+  readonly #backend: BuiltInBackend;
   #mayBeApplied = false;
 
-  constructor(client: StateClient, backend: CommittingBackend) {
+  constructor(client: StateClient, backend: BuiltInBackend) {
     this.#backend = backend;
     this.#client = client;
   }

@@ -3,7 +3,7 @@
 import {
   type Commit,
   type CommitOutcome,
-  type CommittingBackend,
+  type BuiltInBackend,
   isBuiltIn,
   isRejection,
   type NewJob,
@@ -90,7 +90,7 @@ export class Commits {
   }
 
   /** The backend, if it applies changes at once. */
-  get backend(): CommittingBackend | null {
+  get backend(): BuiltInBackend | null {
     if (!this.#server?.isOwnStateStore) return null;
     const { backend } = this.#server;
     return isBuiltIn(backend) && backend.canCommit && isBuiltIn(this.#state.store) ? backend : null;

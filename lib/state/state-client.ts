@@ -1,6 +1,6 @@
 import {
   isBuiltIn,
-  type QueryingStateStore,
+  type BuiltInStateStore,
   type StateOutcome,
   type StatePut,
   type StateQuery,
@@ -90,7 +90,7 @@ export class StateClient {
     this.#queries = new Batcher({
       maxCount: MAX_BATCH_COUNT,
       send: async (queries) => {
-        const { now, records } = await (store as QueryingStateStore).lookUp(queries);
+        const { now, records } = await (store as BuiltInStateStore).lookUp(queries);
         return records.map((record, index) => ({
           now,
           record: record === 'unchanged' ? (queries[index]?.known as StateRecord) : record,
@@ -145,7 +145,7 @@ export class StateClient {
   /** Returns false if a group is known to be empty. The calls of one tick share a request. */
   async mayHaveAny(kind: string, group: string): Promise<boolean> {
     if (!isBuiltIn(this.store)) return true;
-    const store = this.store as QueryingStateStore;
+    const store = this.store as BuiltInStateStore;
     if (store.mayHaveAny) return store.mayHaveAny(kind, group);
     return (await this.#queries.add({ kind, group })).record !== null;
   }

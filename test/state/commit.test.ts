@@ -4,9 +4,9 @@ import type {
   BrowsingBackend,
   ClaimedItem,
   Commit,
-  CommittingBackend,
+  BuiltInBackend,
   NewJob,
-  QueryingStateStore,
+  BuiltInStateStore,
   StatePut,
   StateWrite,
 } from '../../lib/contract/index.js';
@@ -19,7 +19,7 @@ import { BACKENDS } from '../support/feature-sites.js';
 import { isTested } from '../support/servers.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
 
-type Backend = CommittingBackend & BrowsingBackend & { stateStore(): QueryingStateStore };
+type Backend = BuiltInBackend & BrowsingBackend & { stateStore(): BuiltInStateStore };
 
 const KEY = 'a'.repeat(64);
 const OTHER_KEY = 'b'.repeat(64);

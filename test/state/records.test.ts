@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { expect, it, vi } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
-import type { CommittingBackend, StateStoreBackend } from '../../lib/contract/index.js';
+import type { BuiltInBackend, StateStoreBackend } from '../../lib/contract/index.js';
 import { Records, StateClient, WithEffects } from '../../lib/state/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { wrap } from '../support/feature-fixture.js';
@@ -62,7 +62,7 @@ it('keeps the fields that it does not know', async () => {
 });
 
 it('only checks an absent record that its completion leaves absent', async () => {
-  const backend = (await memory()(testBackendContext())) as StateStoreBackend & CommittingBackend;
+  const backend = (await memory()(testBackendContext())) as StateStoreBackend & BuiltInBackend;
   const commit = vi.spyOn(backend, 'commit');
   const client = new StateClient(backend.stateStore(), () => undefined, {
     backend,

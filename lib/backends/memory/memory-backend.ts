@@ -12,7 +12,7 @@ import {
   CLOCK,
   type Commit,
   type CommitOutcome,
-  type CommittingBackend,
+  type BuiltInBackend,
   DATABASE_CAPABILITIES,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -75,7 +75,7 @@ const STALE = { status: 'stale' } as const;
 export class MemoryBackend
   implements
     ClearingBackend,
-    CommittingBackend,
+    BuiltInBackend,
     ListingBackend,
     FailedJobsBackend,
     BrowsingBackend,

@@ -4,7 +4,7 @@ import {
   type PlacedQuery,
   type PlacedRecords,
   placeOfStateCursor,
-  type QueryingStateStore,
+  type BuiltInStateStore,
   type ReserveClaim,
   type Slice,
   sliceOf,
@@ -36,7 +36,7 @@ class Kind {
 }
 
 /** Keeps records in this process. Every operation is synchronous, and therefore atomic. */
-export class MemoryStateStore implements QueryingStateStore {
+export class MemoryStateStore implements BuiltInStateStore {
   readonly #now: () => number;
   readonly #kinds = new Map<string, Kind>();
   /** No record expires before this time. */
@@ -53,7 +53,7 @@ export class MemoryStateStore implements QueryingStateStore {
     return { now, records: names.map((name) => this.#find(kind, name, now)) };
   }
 
-  async lookUp(queries: readonly StateQuery[]): ReturnType<QueryingStateStore['lookUp']> {
+  async lookUp(queries: readonly StateQuery[]): ReturnType<BuiltInStateStore['lookUp']> {
     const now = this.#now();
     const records = queries.map((query) => {
       if ('group' in query)

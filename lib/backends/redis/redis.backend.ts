@@ -8,7 +8,7 @@ import {
   type ClearingBackend,
   type Commit,
   type CommitOutcome,
-  type CommittingBackend,
+  type BuiltInBackend,
   DATABASE_CAPABILITIES,
   delayMsOf,
   type DiagnosingBackend,
@@ -93,7 +93,7 @@ const CLEAR_BATCH_SIZE = 1_000;
 export class RedisBackend
   implements
     ClearingBackend,
-    CommittingBackend,
+    BuiltInBackend,
     ListingBackend,
     PausingBackend,
     FailedJobsBackend,

@@ -9,7 +9,7 @@ import {
   type ClearScope,
   type Commit,
   type CommitOutcome,
-  type CommittingBackend,
+  type BuiltInBackend,
   type CompletingBackend,
   type CompletionState,
   DATABASE_CAPABILITIES,
@@ -93,7 +93,7 @@ export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transa
 export class SqlBackend
   implements
     ClearingBackend,
-    CommittingBackend,
+    BuiltInBackend,
     CompletingBackend,
     GroupingBackend,
     ListingBackend,

@@ -4,7 +4,7 @@ import { SETTLING_MS } from '../../api/inspect/index.js';
 import {
   canComplete,
   type CommitOutcome,
-  type CommittingBackend,
+  type BuiltInBackend,
   ID_PATTERN,
   inKnownQueue,
   type StateWrite,
@@ -105,7 +105,7 @@ function isSelfContained(
 
 async function deleteWithRecords(
   binding: QueueBinding,
-  backend: CommittingBackend,
+  backend: BuiltInBackend,
   entry: JobEntry,
   writes: StateWrite[],
 ): Promise<boolean> {

@@ -11,7 +11,7 @@ import {
 } from '@kinetis/nestjs-queue';
 import type { HistoryWriter } from '../history/history-writer.js';
 import { Random } from '../../support/random.js';
-import type { CommittingBackend } from './noted-commits.js';
+import type { BuiltInBackend } from './noted-commits.js';
 import { withMethods } from './with-methods.js';
 
 /** How a call fails: rejected, never sent, or applied without a response. */
@@ -85,8 +85,8 @@ class FailingCalls {
     return withMethods(store, { write });
   }
 
-  readonly commit: CommittingBackend['commit'] = async (change) => {
-    const backend = this.backend as CommittingBackend;
+  readonly commit: BuiltInBackend['commit'] = async (change) => {
+    const backend = this.backend as BuiltInBackend;
     const way = this.#way(['refused', 'not-sent', 'not-answered']);
     if (way === null) return backend.commit(change);
     this.#tell(way, 'commit');

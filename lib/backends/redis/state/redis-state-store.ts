@@ -8,7 +8,7 @@ import {
   type PlacedQuery,
   type PlacedRecords,
   placeOfStateCursor,
-  type QueryingStateStore,
+  type BuiltInStateStore,
   ServerRefused,
   type Slice,
   stateCursorOf,
@@ -46,7 +46,7 @@ type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, w
  * Keeps records in a few shards, each with a hash and three indexes. An operation with a limit first asks all shards what
  * they have, and then divides the limit among them. While there is nothing to do, the first phase is the only one.
  */
-export class RedisStateStore implements QueryingStateStore {
+export class RedisStateStore implements BuiltInStateStore {
   readonly appliesPace = true;
   readonly #shards: Shards;
   readonly #connection: RedisConnection;

@@ -6,7 +6,7 @@ import {
   type PlacedQuery,
   type PlacedRecords,
   placeOfStateCursor,
-  type QueryingStateStore,
+  type BuiltInStateStore,
   SchemaOutdatedException,
   type Slice,
   stateCursorOf,
@@ -75,7 +75,7 @@ type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
 type GroupRows = { readonly now: number; readonly rows: readonly SqlRow[] };
 
 /** Keeps each record as a row of one table (ADR 0038). */
-export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
+export class SqlStateStore implements JoiningStateStore, BuiltInStateStore {
   /** Whether the last acks went with a reserve that found all the jobs it asked for. Outcomes are then announced less often. */
   hasBacklog = false;
   readonly #client: SqlClient;
@@ -115,7 +115,7 @@ export class SqlStateStore implements JoiningStateStore, QueryingStateStore {
     return this.#run((session, dialect) => readRecords(session, dialect, kind, names));
   }
 
-  lookUp(queries: readonly StateQuery[]): ReturnType<QueryingStateStore['lookUp']> {
+  lookUp(queries: readonly StateQuery[]): ReturnType<BuiltInStateStore['lookUp']> {
     return this.#run((session, dialect) => lookUp(session, dialect, queries));
   }
 

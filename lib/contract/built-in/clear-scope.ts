@@ -1,5 +1,5 @@
-import { FEATURES_VERSION } from './envelope.js';
-import type { ClearFilter } from './optional-methods.js';
+import { FEATURES_VERSION } from '../envelope.js';
+import type { ClearFilter } from '../optional/queue-controls.js';
 
 /** The jobs that are being cleared. Only a built-in backend gets these fields, because another would ignore them. */
 export interface ClearScope extends ClearFilter {

@@ -1,7 +1,19 @@
-// How the built-in backends and stores list their newest items, so that the lists of many queues can be merged. It is not a public API.
-import type { JobState, StoredFailedJob, StoredJob } from './optional-methods.js';
-import { compareStatePlaces, type StatePlace } from './pages.js';
-import type { QueueCounts } from './queue-backend.js';
+// How the built-in backends and stores return parts of their lists: by offset, or by place, so that the lists of many queues
+// can be merged.
+import type { JobState, StoredJob } from '../optional/browsing.js';
+import type { StoredFailedJob } from '../optional/failed-jobs.js';
+import { compareStatePlaces, type StatePlace } from '../pages.js';
+import type { QueueCounts } from '../queue-backend.js';
+
+/** A part of a list. A reversed one counts from the end, and begins with the last item. */
+export type Slice = { readonly offset: number; readonly limit: number; readonly isReversed: boolean };
+
+/** `low` has the jobs of `countLowPriority()` by rank, and `ready` the other ready ones. `delayed` is ordered by due time. */
+export type JobList = JobState | 'low';
+
+export function sliceOf<Item>(items: readonly Item[], { offset, limit, isReversed }: Slice): Item[] {
+  return (isReversed ? items.toReversed() : items).slice(offset, offset + limit);
+}
 
 /** An item with its place in a list. The place stays the same while other items come and go. */
 export interface Placed<Item> {

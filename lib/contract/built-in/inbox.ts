@@ -1,7 +1,7 @@
-// The table into which other programs insert jobs. Only the SQL backend has one, and this is not a public API.
-import type { Finding } from './diagnosis.js';
-import type { QueueBackend } from './queue-backend.js';
-import type { Failure } from './settlement.js';
+// The table into which other programs insert jobs. Only the SQL backend has one.
+import type { Finding } from '../diagnosis.js';
+import type { QueueBackend } from '../queue-backend.js';
+import type { Failure } from '../settlement.js';
 
 /** The columns that a producer sets. None has been validated. */
 export interface InboxColumns {

@@ -1,7 +1,7 @@
 // An intervention is a pause, or an override of limits. Backends report its times on the clock of this process.
-import { ENDLESS_FROM, type LimitControls, type LimitsOverride, type QueueLimits } from './limits.js';
-import { hasGroups } from './optional-methods.js';
-import type { QueueBackend } from './queue-backend.js';
+import { ENDLESS_FROM, type LimitControls, type LimitsOverride, type QueueLimits } from '../limits.js';
+import { hasGroups } from '../optional/state-and-groups.js';
+import type { QueueBackend } from '../queue-backend.js';
 
 export interface Pause {
   /** Null for the whole queue. */

@@ -1,6 +1,6 @@
 // The CLI says where a connection keeps its jobs, so that an operator notices a command that reaches another place than the
 // application does. Only the built-in backends can tell, and the package does not export this.
-import type { QueueBackend } from './queue-backend.js';
+import type { QueueBackend } from '../queue-backend.js';
 
 /** A server, and named parts such as a database, a schema and a prefix. It has no user name and no password. */
 export interface Location {

@@ -1,9 +1,10 @@
-import { QueueException } from './exceptions.js';
-import { type BrowsingBackend, canBrowse, type FailedJobsBackend } from './optional-methods.js';
-import type { QueueBackend } from './queue-backend.js';
-import type { QueuedJob } from './queued-job.js';
-import type { StateRecord, StateStore } from './state-store.js';
-import type { NewJob } from './store.js';
+import { QueueException } from '../exceptions.js';
+import { type BrowsingBackend, canBrowse } from '../optional/browsing.js';
+import type { FailedJobsBackend } from '../optional/failed-jobs.js';
+import type { QueueBackend } from '../queue-backend.js';
+import type { QueuedJob } from '../queued-job.js';
+import type { StateRecord, StateStore } from '../state-store.js';
+import type { NewJob } from '../store.js';
 
 /**
  * What became of a call of `complete()`.
@@ -14,7 +15,7 @@ import type { NewJob } from './store.js';
  */
 export type CompletionState = 'committed' | 'rolled-back' | 'open' | 'lost';
 
-/** A backend whose jobs can be marked as completed in a transaction of the application (ADR 0049). It is not a public API. */
+/** A backend whose jobs can be marked as completed in a transaction of the application (ADR 0049). */
 export interface CompletingBackend extends QueueBackend {
   /**
    * Replaces the body of the job and of its copies in the transaction, and sets their envelope version to 2. The job stays
@@ -31,7 +32,7 @@ export interface CompletingBackend extends QueueBackend {
   preventCompletion?(id: string): Promise<boolean>;
 }
 
-/** A state store that a transaction of the application can block. It is not a public API. */
+/** A state store that a transaction of the application can block. */
 export interface JoiningStateStore extends StateStore {
   /** Like `read()`, while the caller waits in a transaction that has written something. */
   readDuring?(transaction: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']>;
@@ -45,7 +46,7 @@ export interface JoiningStateStore extends StateStore {
   findUncommitted?(transaction: unknown, kind: string, names: readonly string[]): Promise<string[]>;
 }
 
-/** A backend that stores jobs in a transaction of the application. It is not a public API. */
+/** A backend that stores jobs in a transaction of the application. */
 export interface JoiningBackend extends QueueBackend {
   /** Deletes a job with a unique key that this transaction has stored. */
   removeUncommitted?(transaction: unknown, job: NewJob): Promise<void>;

@@ -1,0 +1,25 @@
+// The cheaper reads of the built-in state stores.
+import type { StateRecord, StateSnapshot, StateStore } from '../state-store.js';
+import type { PlacedPage, PlacedQuery, Slice } from './lists.js';
+
+/** Asks for a record, or for any one record of a group. */
+export type StateQuery =
+  | { readonly kind: string; readonly name: string; readonly knownVersion?: string | undefined }
+  | { readonly kind: string; readonly group: string };
+
+export type PlacedRecords = PlacedPage<{ readonly now: number; readonly record: StateRecord }>;
+
+export interface BuiltInStateStore extends StateStore {
+  /** Like `read()`, for any kinds. A record that has its `knownVersion` is not transferred. */
+  lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<StateRecord | null | 'unchanged'>>;
+  /** A store that has this method is not asked for groups in `lookUp()`. The calls of one tick share a request. */
+  mayHaveAny?(kind: string, group: string): Promise<boolean>;
+  /** Makes leased records due `inMs` from now, unless their version has changed. It may skip one that is locked. */
+  postpone(kind: string, records: readonly StateRecord[], inMs: number): Promise<void>;
+  /** Like `list()` in either direction, with the place of each record. */
+  listPlaced(kind: string, group: string, query: PlacedQuery, isReversed: boolean): Promise<PlacedRecords>;
+  /** Counts up to `most` records of several groups. A store has it if its `count()` grows with the group. */
+  countGroups?(kind: string, groups: readonly string[], most: number): Promise<number>;
+  /** Transfers no other records. One that has expired or moved may leave a null. */
+  listSlice(kind: string, group: string, slice: Slice): Promise<StateSnapshot<StateRecord | null>>;
+}
