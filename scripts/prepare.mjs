@@ -1,5 +1,5 @@
 // npm runs this after `npm ci` and `npm install` in a clone, before `npm pack`, and in an install from a git URL.
-// See ADR 0036 in docs/adr/adoption.md.
+// See ADR 0036 in docs/internals/adr/adoption.md.
 import { resolve } from 'node:path';
 import { ensureLibrary, ensureSqliteDriver } from './build.mjs';
 import { root } from './run.mjs';

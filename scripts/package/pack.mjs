@@ -15,7 +15,7 @@ const requiredFolders = ['docs/', 'migrations/'];
 const expected = [
   /^(package\.json|LICENSE|README\.md|CHANGELOG\.md|SECURITY\.md)$/,
   /^dist\/lib\/.+\.(js|d\.ts)$/,
-  /^docs\/.+\.(md|svg|png)$/,
+  /^docs\/(?!internals\/).+\.(md|svg|png)$/,
   /^docs\/deploying\/.*(Dockerfile|\.(ya?ml|service|cjs))$/,
   /^migrations\/.+\.(sql|js|ts|md)$/,
 ];

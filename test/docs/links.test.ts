@@ -74,14 +74,14 @@ test('the pages in the tarball link only to files in the tarball', () => {
 test('the index links to every guide and every page about backends, operations and reference', () => {
   const index = 'docs/README.md';
   const linked = relativeLinks(readFileSync(index, 'utf8')).map((link) => targetOf(link, index));
-  const paths = pages.map(({ path }) => path).filter((path) => /^docs\/(?!adr\/)\w+\//.test(path));
+  const paths = pages.map(({ path }) => path).filter((path) => /^docs\/(?!internals\/)\w+\//.test(path));
   expect(paths.filter((path) => !linked.includes(path))).toEqual([]);
 });
 
-test('every file of the library that a page names exists', () => {
+test('every file of the library and every internal page that a page names exists', () => {
   expectToResolve(
     pages.flatMap(({ path, text }) =>
-      matches(text, /`(lib\/[\w./-]+\.\w+)`/g).map((link) => ({ link, path, from: '.' })),
+      matches(text, /`((?:lib|docs\/internals)\/[\w./-]*)`/g).map((link) => ({ link, path, from: '.' })),
     ),
   );
 });
@@ -95,7 +95,7 @@ test('every page that the library names in a message or comment exists', () => {
 });
 
 test('every decision that the library cites is in a record', () => {
-  const records = pages.filter(({ path }) => path.startsWith('docs/adr/'));
+  const records = pages.filter(({ path }) => path.startsWith('docs/internals/adr/'));
   const recorded = records.flatMap(({ text }) => matches(text, /^## (\d{4}):/gm));
   const cited = librarySources().flatMap(({ text }) => matches(text, /(?<=\bADRs? (?:\d{4} and )?)\d{4}/g));
   expect(cited.filter((number) => !recorded.includes(number))).toEqual([]);

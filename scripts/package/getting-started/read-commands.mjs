@@ -32,7 +32,11 @@ export async function pagesWithCommands() {
   const docs = (await readdir(join(root, 'docs'), { recursive: true })).map((file) => `docs/${file}`);
   const pages = [];
   for (const path of ['README.md', ...docs.sort()]) {
-    if (!path.endsWith('.md') || path.startsWith('docs/adr/') || [TUTORIAL, MONOREPO_GUIDE].includes(path))
+    if (
+      !path.endsWith('.md') ||
+      path.startsWith('docs/internals/') ||
+      [TUTORIAL, MONOREPO_GUIDE].includes(path)
+    )
       continue;
     const blocks = commandBlocksIn(await readFile(join(root, path), 'utf8'));
     if (blocks.length > 0) pages.push({ path, blocks });

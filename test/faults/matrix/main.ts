@@ -28,7 +28,7 @@ export async function main(
   printTable(fields);
   printFailures(fields);
   writeFileSync(
-    `${options.writesDocs ? 'docs/reference' : 'build'}/fault-testing.md`,
+    `${options.writesDocs ? 'docs/internals' : 'build'}/fault-testing.md`,
     reportPage(fields, options),
   );
   const results = fields.flatMap((field) => field.results);

@@ -54,7 +54,7 @@ recorded history. It needs the same servers as npm run test:servers.
   --parallel=<n>     the number of concurrent runs; defaults to the number of cores
   --minutes=<n>      starts no run after this time; each round runs every scenario once
   --json=<file>      writes every verdict to a file
-  --write-docs       writes the report to docs/reference/fault-testing.md instead of build/fault-testing.md
+  --write-docs       writes the report to docs/internals/fault-testing.md instead of build/fault-testing.md
   --help             shows this
 
 Scenarios: ${SCENARIOS.map(({ name }) => name).join(', ')}

@@ -73,7 +73,7 @@ describe('the report of the fault matrix', () => {
 
   it('is formatted as every file of the repository is', async () => {
     const page = reportPage([fieldOf(clean), fieldOf([], 'it keeps nothing')], options);
-    expect(await formatted('docs/reference/fault-testing.md', page)).toBe(page);
+    expect(await formatted('docs/internals/fault-testing.md', page)).toBe(page);
   });
 
   it('shows an empty field with its reason', () => {

@@ -2,7 +2,7 @@ import { cpus } from 'node:os';
 import { type Field, isClean, sumOf } from './field.js';
 import { flagsOf, type MatrixOptions } from './matrix-options.js';
 
-/** The report of one run of the matrix, as docs/reference/fault-testing.md shows it. */
+/** The report of one run of the matrix, as docs/internals/fault-testing.md shows it. */
 export function reportPage(fields: readonly Field[], options: MatrixOptions): string {
   const ran = fields.filter(({ reason }) => reason === null);
   const results = ran.flatMap((field) => field.results);
@@ -10,7 +10,7 @@ export function reportPage(fields: readonly Field[], options: MatrixOptions): st
   const runs = runsOf(ran);
   return `# Fault testing
 
-These tests kill workers and servers and cut connections, and then check the [delivery guarantees](attempts.md#delivery-guarantees).
+These tests kill workers and servers and cut connections, and then check the [delivery guarantees](../reference/attempts.md#delivery-guarantees).
 
 <!-- prettier-ignore-start -->
 
