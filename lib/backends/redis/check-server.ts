@@ -1,13 +1,13 @@
 import type { Cluster } from 'ioredis';
 import { problem } from '../../contract/findings.js';
-import type { DiagnosingBackend, Finding, ProbeResult, ServerReport } from '../../contract/index.js';
+import type { Finding, ProbeResult, ServerReport } from '../../contract/index.js';
 import { PROBE_TIMEOUT_MS, timed } from '../../contract/request-timing.js';
 import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { RedisConnection } from './connection.js';
 import { infoField } from './diagnose.js';
 import { ANY_QUEUE, queueKey, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
-import { isReply, isTimeout, NoResponse, replyCodeOf, translated } from './server-errors.js';
+import { isReply, isTimeout, NoResponse, replyCodeOf } from './server-errors.js';
 
 /** A cluster is checked on the nodes of this many queues. */
 const MAX_QUEUES = 50;
@@ -24,15 +24,8 @@ const REASONS: Record<string, readonly [reason: string, mend: string]> = {
   CLUSTERDOWN: ['the cluster is down', 'check its nodes with `CLUSTER NODES`'],
 };
 
-export function probeMethods(shared: RedisConnection, settings: RedisSettings): Partial<DiagnosingBackend> {
-  return {
-    checkServer: () => translated('findings()', checkRedis(settings)),
-    checkWrites: () => translated('findings()', checkWrites(shared, settings.prefix)),
-  };
-}
-
 /** It opens a connection, because a paused write would hold up every later command on a shared one. */
-async function checkRedis(settings: RedisSettings): Promise<ServerReport> {
+export async function checkRedis(settings: RedisSettings): Promise<ServerReport> {
   const { prefix } = settings;
   const connection = new RedisConnection({ ...settings, commandTimeoutMs: PROBE_TIMEOUT_MS });
   const readQueues = () => connection.send('smembers', [registryKey(prefix)]) as Promise<Buffer[]>;
@@ -67,7 +60,7 @@ async function memoryShareOf(connection: RedisConnection): Promise<number | unde
 }
 
 /** For a custom backend that wraps this one, and does not pass on `checkServer()`. */
-async function checkWrites(connection: RedisConnection, prefix: string): Promise<Finding[]> {
+export async function checkWrites(connection: RedisConnection, prefix: string): Promise<Finding[]> {
   const result = await probeWrite(connection, prefix);
   if (result.status === 'timeout') throw new DeadlineExceeded(PROBE_TIMEOUT_MS);
   return result.status === 'rejecting' ? [problem('server', result.message, result.mend)] : [];

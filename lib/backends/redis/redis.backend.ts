@@ -2,13 +2,13 @@ import {
   type BrowsePage,
   type BrowseQuery,
   type BrowsingBackend,
+  type BuiltInBackend,
   type Capabilities,
   type ClaimingOptions,
   type ClearFilter,
   type ClearingBackend,
   type Commit,
   type CommitOutcome,
-  type BuiltInBackend,
   DATABASE_CAPABILITIES,
   delayMsOf,
   type DiagnosingBackend,
@@ -37,6 +37,7 @@ import {
   RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
+  type ServerReport,
   type Settlement,
   type SettleOutcome,
   type Slice,
@@ -49,6 +50,7 @@ import {
   type WaitOptions,
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
+import { checkRedis, checkWrites } from './check-server.js';
 import { clearMatching } from './clear-matching.js';
 import { Commits } from './commits.js';
 import { RedisConnection } from './connection.js';
@@ -93,15 +95,15 @@ const CLEAR_BATCH_SIZE = 1_000;
 export class RedisBackend
   implements
     ClearingBackend,
-    BuiltInBackend,
     ListingBackend,
     PausingBackend,
     FailedJobsBackend,
     BrowsingBackend,
     DiagnosingBackend,
-    LocatedBackend,
     GroupingBackend,
-    StateStoreBackend
+    StateStoreBackend,
+    BuiltInBackend,
+    LocatedBackend
 {
   readonly driver = 'redis';
   readonly settlesBeforeReserve = true;
@@ -417,6 +419,14 @@ export class RedisBackend
 
   diagnose(): Promise<readonly Finding[]> {
     return translated('diagnose()', diagnoseRedis(this.#connection, this.#keyspace, this.#settings));
+  }
+
+  checkServer(): Promise<ServerReport> {
+    return translated('findings()', checkRedis(this.#settings));
+  }
+
+  checkWrites(): Promise<readonly Finding[]> {
+    return translated('findings()', checkWrites(this.#connection, this.#settings.prefix));
   }
 
   async close(): Promise<void> {

@@ -1,7 +1,6 @@
 import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import type { PasswordFunction } from '../../internal/password.js';
-import { probeMethods } from './check-server.js';
 import { importIoRedis } from './open-client.js';
 import { RedisBackend } from './redis.backend.js';
 import { type Impatience, type RedisOptions, redisSettings } from './redis.options.js';
@@ -29,7 +28,6 @@ export function impatientRedis(
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
     const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
-    Object.assign(backend, probeMethods(backend.redisConnection(), settings));
     return withFeatures(markBuiltIn(backend), options);
   };
   // The functions of `credentials` are new in each call, and follow from the options.

@@ -1,12 +1,12 @@
+// Tells the CLI where the tables of a connection are.
 import { resolve } from 'node:path';
-import { type FoundTables, hostWithPort, type LocatedBackend, type Location } from '../../contract/index.js';
+import { type FoundTables, hostWithPort, type Location } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first } from './dialects/statement.js';
 import { isPgPool, mysqlPoolOf } from './executor/connectors.js';
 import { clientLibraryOf, hasMethod, type MikroOrmLike } from './executor/mikro-orm.js';
 import type { SqlSession } from './executor/sql-executor.js';
-import { translated } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 
@@ -23,16 +23,8 @@ interface Address {
   readonly database?: unknown;
 }
 
-/** The methods with which the CLI finds out where the tables are. */
-export function locationMethods(client: SqlClient, settings: SqlSettings): Partial<LocatedBackend> {
-  return {
-    describeLocation: () => sqlLocation(client, settings),
-    findTables: () => translated('findTables()', client.session(findQueueTables)),
-  };
-}
-
 /** Asks the server for the schema, because a URL parameter or the user's search path may decide it. */
-async function sqlLocation(client: SqlClient, { source, tables }: SqlSettings): Promise<Location> {
+export async function sqlLocation(client: SqlClient, { source, tables }: SqlSettings): Promise<Location> {
   const { prefix } = tables;
   if (source.kind === 'file') return { ...sqliteFile(source.file), prefix };
   const schema =
@@ -41,7 +33,7 @@ async function sqlLocation(client: SqlClient, { source, tables }: SqlSettings): 
 }
 
 /** Finds the tables with this prefix in any schema, and those with another prefix in this database. */
-async function findQueueTables(session: SqlSession, dialect: SqlDialect): Promise<FoundTables[]> {
+export async function findQueueTables(session: SqlSession, dialect: SqlDialect): Promise<FoundTables[]> {
   const ownSchema = await schemaInUse(session, dialect);
   // A connection to MySQL always names its database, which is its schema.
   const isSchemaOpen = dialect.name === 'postgresql' && dialect.tables.schema === null;

@@ -3,13 +3,13 @@ import {
   type BrowsePage,
   type BrowseQuery,
   type BrowsingBackend,
+  type BuiltInBackend,
   type Capabilities,
   type ClaimingOptions,
   type ClearingBackend,
   type ClearScope,
   type Commit,
   type CommitOutcome,
-  type BuiltInBackend,
   type CompletingBackend,
   type CompletionState,
   DATABASE_CAPABILITIES,
@@ -19,24 +19,32 @@ import {
   type FailedJobsQuery,
   type Finding,
   type FindOptions,
+  type FoundTables,
   type GroupingBackend,
   type JobList,
   type JobLookups,
   type JobReschedule,
+  type JoiningBackend,
   type LimitControls,
   type LimitStatus,
   type ListingBackend,
+  type LocatedBackend,
+  type Location,
   markBuiltIn,
   type MigratingBackend,
   type NewJob,
   type PausingBackend,
+  type Probes,
   type QueueCounts,
   type QueuedJob,
+  type ReadyCounts,
   type Reservation,
   type ReservedItem,
   type RetryAllResult,
   type RetryOutcome,
   type SchemaState,
+  type ServerReport,
+  type ServerUse,
   type Settlement,
   type SettleOutcome,
   type Slice,
@@ -49,6 +57,7 @@ import {
   type WatchingWorker,
 } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
+import { checkSql } from './check-server/index.js';
 import { CLEAR_BATCH_SIZE, clearMatching, clearUngrouped } from './clear-matching.js';
 import { CommitBatches } from './commit-batches.js';
 import { diagnoseSql } from './diagnose.js';
@@ -70,6 +79,7 @@ import {
   reservationOf,
   reservedItemOf,
 } from './job-row.js';
+import { findQueueTables, sqlLocation } from './location.js';
 import { completeMigrations, migrateTables, peekAtVersion, schemaState } from './migrate.js';
 import { assertSchema, neededVersion } from './migrations.js';
 import { Notifications } from './notifications.js';
@@ -93,8 +103,6 @@ export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transa
 export class SqlBackend
   implements
     ClearingBackend,
-    BuiltInBackend,
-    CompletingBackend,
     GroupingBackend,
     ListingBackend,
     PausingBackend,
@@ -102,7 +110,12 @@ export class SqlBackend
     BrowsingBackend,
     MigratingBackend,
     DiagnosingBackend,
-    StateStoreBackend
+    StateStoreBackend,
+    BuiltInBackend,
+    CompletingBackend,
+    JoiningBackend,
+    LocatedBackend,
+    Probes
 {
   readonly driver = 'sql';
   readonly canCommit = true;
@@ -257,7 +270,7 @@ export class SqlBackend
     return countsOf(row, this.capabilities.failedJobs !== 'no');
   }
 
-  async countReady(queue: string, limit: number) {
+  async countReady(queue: string, limit: number): Promise<ReadyCounts> {
     return readyCountsOf((await this.#read('count()', 'countReady', { queue, limit }))[0]);
   }
 
@@ -431,6 +444,18 @@ export class SqlBackend
   diagnose(): Promise<readonly Finding[]> {
     const findings = diagnoseSql(this.#client, this.#settings, this.#neededVersion, this.#hasStateStore);
     return translated('diagnose()', findings);
+  }
+
+  checkServer(use: ServerUse): Promise<ServerReport> {
+    return translated('findings()', checkSql(this.#client, this.#settings, use));
+  }
+
+  describeLocation(): Promise<Location> {
+    return sqlLocation(this.#client, this.#settings);
+  }
+
+  findTables(): Promise<readonly FoundTables[]> {
+    return this.#run('findTables()', findQueueTables);
   }
 
   async close(): Promise<void> {

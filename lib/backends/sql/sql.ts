@@ -1,17 +1,8 @@
 import { resolve } from 'node:path';
-import {
-  type BackendFactory,
-  markBuiltIn,
-  type ServerUse,
-  withFeatures,
-  withIdentity,
-} from '../../contract/index.js';
+import { type BackendFactory, markBuiltIn, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import type { PasswordFunction } from '../../internal/password.js';
-import { checkSql } from './check-server/index.js';
-import { locationMethods } from './location.js';
 import { databaseSource } from './open-database.js';
-import { translated } from './server-errors.js';
 import { SqlClient } from './sql-client.js';
 import { SqlBackend } from './sql.backend.js';
 import { sqlSettings, type SqlOptions } from './sql.options.js';
@@ -34,8 +25,6 @@ export function sql(options: SqlOptions<PasswordFunction> = {}): BackendFactory 
     for (const warning of settings.warnings) context.warn(warning);
     const client = new SqlClient(await databaseSource(settings, context), settings);
     const backend = bindMembers(new SqlBackend(client, settings, context));
-    const checkServer = (use: ServerUse) => translated('findings()', checkSql(client, settings, use));
-    Object.assign(backend, locationMethods(client, settings), { checkServer });
     return withFeatures(markBuiltIn(backend), options);
   };
   const { source } = settings;
