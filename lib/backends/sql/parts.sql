@@ -140,6 +140,22 @@ grace_from <= kinetis_now() - :graceMs and retry_at <= kinetis_now() - 60000
 and /*if postgresql: name <> all ((select :names::text[])::text[]) */ /*if mysql: (name in (:names)) is not true */
 /*if sqlite: name not in (select value from json_each(:givenNames) as given) */
 
+-- name: requeueFailed
+-- Copies failed jobs to their queues. Their counters start again, and their serials continue. The caller adds the `from` clause.
+insert into kinetis_queue_jobs (
+  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
+  stored_at, body
+)
+select
+  id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
+  kinetis_now(), body
+
+-- name: isAmongOldestFailed
+-- Whether a failed job is among the `limit` oldest ones of its queue. The range of queues is explained in `failedEnds`.
+seq = any (array(
+  select seq from kinetis_queue_failed_jobs where queue >= :queue and queue <= :queue order by queue, seq limit kinetis_limit()
+))
+
 -- name: isFailedInboxRow
 -- A failed job that holds a row of the inbox. lib/backends/sql/inbox/failed-rows.ts writes its body. An oversized row has
 -- version 0, with which any other job would have failed as undecodable.

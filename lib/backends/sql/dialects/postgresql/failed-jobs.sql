@@ -10,26 +10,21 @@ where seq = any (array(
 ));
 
 -- name: pruneOldFailed
--- Reads a batch of a queue's oldest failed jobs, and deletes those that are older than the retention. The range of queues is
--- explained in `failedEnds`.
+-- Reads a batch of a queue's oldest failed jobs, and deletes those that are older than the retention.
 delete from kinetis_queue_failed_jobs
 where seq = any (array(
   select seq from kinetis_queue_failed_jobs
-  where failed_at + 0 < kinetis_now() - :maxAgeMs::bigint and seq = any (array(
-    select seq from kinetis_queue_failed_jobs where queue >= :queue and queue <= :queue order by queue, seq limit kinetis_limit()
-  ))
+  where failed_at + 0 < kinetis_now() - :maxAgeMs::bigint and @include isAmongOldestFailed
   for update skip locked
 ));
 
 -- name: pruneManyFailed
--- Deletes a batch of a queue's failed jobs up to a position. The range of queues is explained in `failedEnds`.
--- The position would not end a scan of that range, so it only filters the oldest jobs.
+-- Deletes a batch of a queue's failed jobs up to a position. The position would not end a scan of the queue's index entries, so it
+-- only filters the oldest jobs.
 delete from kinetis_queue_failed_jobs
 where seq = any (array(
   select seq from kinetis_queue_failed_jobs
-  where seq + 0 <= :seq::bigint and seq = any (array(
-    select seq from kinetis_queue_failed_jobs where queue >= :queue and queue <= :queue order by queue, seq limit kinetis_limit()
-  ))
+  where seq + 0 <= :seq::bigint and @include isAmongOldestFailed
   for update skip locked
 ));
 
@@ -44,13 +39,7 @@ with
     where id = :id and (:serial::bigint is null or serial = :serial::bigint) for update
   ),
   stored as (
-    insert into kinetis_queue_jobs (
-      id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
-      stored_at, body
-    )
-    select
-      id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
-      kinetis_now(), body
+    @include requeueFailed
     from failed
     where not is_inbox_row and (select set_config('lock_timeout', '25ms', true)) is not null
     on conflict (queue, unique_key) where unique_key is not null do nothing
