@@ -259,10 +259,9 @@ export class Reserves {
       return this.#reserveFrom(queues[0] as string, limit, items);
     }
     const [waits, stoppedAt, outcomes, jobs, overrides] = reply;
-    for (const [index] of jobs)
-      if (!overrides.some(([each]) => each === index))
-        this.#noteOverride(queues[index - 1] as string, undefined);
-    for (const [index, json] of overrides) this.#noteOverride(queues[index - 1] as string, json);
+    // A queue that has returned jobs without an override has none.
+    const overrideOf = new Map([...jobs.map(([index]) => [index, undefined] as const), ...overrides]);
+    for (const [index, json] of overrideOf) this.#noteOverride(queues[index - 1] as string, json);
     carried.forEach(({ queue, acks }, index) => {
       if (outcomes[index]?.length === acks.length) resolveAll(acks, outcomes[index].map(outcomeOf));
       else this.#settleWithoutReserve(queue, acks, null);
