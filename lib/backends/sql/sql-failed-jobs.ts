@@ -9,7 +9,7 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { Batcher, deleteInBatches } from '../../internal/batcher.js';
-import type { CommonName } from './dialects/sql-dialect.js';
+import { type CommonName, isAmong } from './dialects/sql-dialect.js';
 import { all, run, seqList, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE } from './failed-jobs-pruner.js';
@@ -177,11 +177,6 @@ export class SqlFailedJobs {
   #write(statement: CommonName, values: Values): Promise<number> {
     return this.#run((session, { sql }) => run(session, sql[statement], values));
   }
-}
-
-/** SQLite may have given the seq of a row to another failure by the time of the lock. */
-function isAmong(rows: readonly SqlRow[]): (locked: SqlRow) => boolean {
-  return (locked) => rows.some((row) => row['id'] === locked['id'] && row['serial'] === locked['serial']);
 }
 
 /** Picks the statement for the failed jobs of one queue or of all, and adds the queue to its values. */

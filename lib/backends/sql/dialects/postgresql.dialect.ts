@@ -32,6 +32,7 @@ import {
   type NotifyOptions,
   type PruningBatch,
   type ReserveRequest,
+  SHORT_LOCK_WAIT_MS,
   SqlDialect,
 } from './sql-dialect.js';
 import {
@@ -47,9 +48,6 @@ import {
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
-
-/** Long enough for another push of the same key to commit. The settlement statements wait as long for a row. */
-const LOCK_WAIT_MS = 25;
 
 /** Where `next` looks for jobs: in queues, or among the jobs of shortlists. */
 interface Search extends Partial<Candidates> {
@@ -83,7 +81,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       await this.storeUniform(session, statement, jobs, options);
       return jobs.map(() => true);
     }
-    const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
+    const { notify = [], lockWaitMs = SHORT_LOCK_WAIT_MS } = options;
     const rows = await this.#notifying(session, this.sql[insertOf(jobs)], options, {
       ...listsOf(jobs.map((job) => columnsOf(job, ''))),
       body: this.bodiesOf(jobs),

@@ -34,6 +34,12 @@ import {
   type Values,
 } from './statement.js';
 
+/**
+ * How long a push or a commit waits for a lock on PostgreSQL. That is long enough for another push of the same key to commit.
+ * The statements that settle or retry jobs have the same time in their text.
+ */
+export const SHORT_LOCK_WAIT_MS = 25;
+
 /** The statements that every dialect has. */
 export type CommonName = Exclude<
   keyof typeof SQLITE_STATEMENTS,
@@ -121,7 +127,7 @@ export interface NotifyOptions {
 export interface InsertOptions extends NotifyOptions {
   /** Set in the caller's transaction. MySQL and MariaDB then wait for a lock as long as the caller's session does. */
   readonly caller?: CallersTransaction;
-  /** PostgreSQL's longest wait for a unique key that an open transaction holds. Defaults to 25 ms. */
+  /** PostgreSQL's longest wait for a unique key that an open transaction holds. Defaults to `SHORT_LOCK_WAIT_MS`. */
   readonly lockWaitMs?: number;
 }
 
@@ -297,9 +303,7 @@ export abstract class SqlDialect<Name extends string = never> {
     const row = await first(session, this.sql.findFailed, textList([id]));
     if (row === null || (serial !== undefined && Number(row['serial']) !== serial))
       return { queues: [], duplicates: 0 };
-    // SQLite may have given the seq to another failure by the time of the lock.
-    const isSame = (locked: SqlRow) => locked['id'] === row['id'] && locked['serial'] === row['serial'];
-    return this.retryFailed(session, [Number(row['seq'])], isSame);
+    return this.retryFailed(session, [Number(row['seq'])], isAmong([row]));
   }
 
   /** Copies failed jobs to their queues unless their unique key is held, and returns those that it copied. */
@@ -318,6 +322,11 @@ export type PruningBatch = Readonly<{ queue: string; seq: number; countedAt: num
 /** Identifies a row's unique key across queues, as JSON. Returns null if the row has none. */
 export function uniqueKeyOf(row: SqlRow): string | null {
   return row['unique_key'] === null ? null : JSON.stringify([row['queue'], row['unique_key']]);
+}
+
+/** Tests whether a locked row is one of these failed jobs. SQLite may have given its seq to another failure by then. */
+export function isAmong(failed: readonly SqlRow[]): (locked: SqlRow) => boolean {
+  return (locked) => failed.some((row) => row['id'] === locked['id'] && row['serial'] === locked['serial']);
 }
 
 function oldestOfEachKey(failed: readonly SqlRow[]): readonly SqlRow[] {

@@ -5,7 +5,12 @@ import {
   type NewJob,
   type ReserveClaim,
 } from '../../../contract/index.js';
-import type { AckAndReserve, FencedSettlement, ReserveRequest } from '../dialects/sql-dialect.js';
+import {
+  type AckAndReserve,
+  type FencedSettlement,
+  type ReserveRequest,
+  SHORT_LOCK_WAIT_MS,
+} from '../dialects/sql-dialect.js';
 import { all, listsOf, type Values } from '../dialects/statement.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { changeJob } from '../groups/grouped-jobs.js';
@@ -40,8 +45,6 @@ const NO_RESERVE: SharedReserve = {
   committing() {},
 };
 const ROLL_BACK = new Error('A part of a change has failed.');
-/** As long as a push waits for a key, and a settlement for a row. */
-export const LOCK_WAIT_MS = 25;
 /** A status must outlast its claim by this much, or the worker writes it with a new expiry. */
 const KEPT_AFTER_CLAIM_MS = 86_400_000;
 /** Matches the end of a body. */
@@ -58,7 +61,7 @@ export function applyChanges(
     return inTransaction(attempt, changes, reserve);
   const { writes, owners } = inLockOrder(changes.map((change) => change.writes));
   const ids = owners.map((owner) => changes[owner]?.ack?.receipt.seq ?? owner);
-  const records = recordValues(writes, ids, attempt.wasBlocked ? 1 : LOCK_WAIT_MS);
+  const records = recordValues(writes, ids, attempt.wasBlocked ? 1 : SHORT_LOCK_WAIT_MS);
   if (reserve || changes[0]?.ack) return inNextStatement(session, state, changes, records, reserve);
   return inCommitStatement(session, state, changes, records);
 }

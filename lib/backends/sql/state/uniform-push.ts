@@ -1,9 +1,9 @@
 // The short form of the usual tracked pushes on PostgreSQL: one statement that locks and compares nothing.
 import { areUniform, type NewJob } from '../../../contract/index.js';
-import type { NotifyOptions } from '../dialects/sql-dialect.js';
+import { type NotifyOptions, SHORT_LOCK_WAIT_MS } from '../dialects/sql-dialect.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { joinTexts } from '../job-row.js';
-import { LOCK_WAIT_MS, type SqlCommit } from './commits.js';
+import type { SqlCommit } from './commits.js';
 import type { PostgresqlState } from './postgresql-state.js';
 import { areUniformRecords, type WriteColumns } from './state-dialect.js';
 
@@ -44,7 +44,7 @@ export async function storeUniformPush(
       version,
       expiresInMs,
       value: jobs.length === 1 ? value : joinTexts(records.map((record) => record.value)),
-      lockWaitMs: LOCK_WAIT_MS,
+      lockWaitMs: SHORT_LOCK_WAIT_MS,
     },
   );
   return Number(row?.['now']);
