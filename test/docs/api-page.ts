@@ -10,8 +10,8 @@ const INTRODUCTION = `# API reference
 
 <!-- npm run docs generates this page from the doc comments in lib/. -->
 
-This page lists the exports of each import path. Your editor shows their signatures, their members and their full
-comments, which come with the package. In a clone of the repository, \`npm run docs:api\` builds the same as HTML pages.`;
+This page lists the classes, functions and constants of each import path. Your editor shows their signatures and their full
+comments, and also the exported types. In a clone of the repository, \`npm run docs:api\` builds all of that as HTML pages.`;
 
 const KINDS = [
   [ts.SymbolFlags.Class, 'class'],
@@ -44,10 +44,11 @@ function firstSentence(comment: string): string {
   return /^(?:`[^`]*`|[^`])*?\.(?= |$)/.exec(text)?.[0] ?? text.replace(/:$/, '.');
 }
 
-/** The text of docs/reference/api.md, from the exports of each import path. */
+/** The text of docs/reference/api.md, from the values that each import path exports. */
 export function apiPage(paths: ReadonlyMap<string, readonly Export[]>): string {
   const sections = [...paths].map(([path, exports]) => {
     const lines = exports
+      .filter(({ kind }) => kind !== 'type')
       .toSorted((a, b) => a.name.localeCompare(b.name, 'en'))
       .map(({ name, kind, comment }) => `- \`${name}\` (${kind}): ${firstSentence(comment)}`);
     return `## \`${path}\`\n\n${lines.join('\n')}`;
