@@ -10,10 +10,10 @@ export async function pack(folder) {
   return { tarball: join(folder, packed.filename), files: packed.files.map(({ path }) => path) };
 }
 
-const required = ['package.json', 'LICENSE', 'README.md', 'CHANGELOG.md', 'SECURITY.md'];
+const required = ['package.json', 'LICENSE', 'README.md', 'CHANGELOG.md', 'SECURITY.md', 'llms.txt'];
 const requiredFolders = ['docs/', 'migrations/'];
 const expected = [
-  /^(package\.json|LICENSE|README\.md|CHANGELOG\.md|SECURITY\.md)$/,
+  /^(package\.json|LICENSE|README\.md|CHANGELOG\.md|SECURITY\.md|llms\.txt)$/,
   /^dist\/lib\/.+\.(js|d\.ts)$/,
   /^docs\/(?!internals\/).+\.(md|svg|png)$/,
   /^docs\/deploying\/.*(Dockerfile|\.(ya?ml|service|cjs))$/,

@@ -4,6 +4,7 @@ import { extname, resolve } from 'node:path';
 import { expect, test } from 'vitest';
 import { formatted } from '../../scripts/format.mjs';
 import { capabilitiesTable } from './backend-tables.js';
+import { llmsTxt } from './llms-txt.js';
 import { optionTables } from './option-tables.js';
 import { matches, pages, withoutCodeBlocks } from './pages.js';
 
@@ -52,6 +53,10 @@ test.each(pages.filter(({ text }) => markersIn(text).length > 0))(
     await expect(current).toMatchFileSnapshot(resolve(path), 'update with -u');
   },
 );
+
+test('llms.txt is current', async () => {
+  await expect(llmsTxt()).toMatchFileSnapshot(resolve('llms.txt'), 'npm run docs');
+});
 
 test('every generator is used by a page', () => {
   const used = new Set(pages.flatMap(({ text }) => matches(text, GENERATED)));

@@ -71,11 +71,17 @@ test('the pages in the tarball link only to files in the tarball', () => {
   expect(outside).toEqual([]);
 });
 
-test('the index links to every guide and every page about backends, operations and reference', () => {
+test('llms.txt is in the tarball, and so is every page that it links to', () => {
+  const linked = relativeLinks(readFileSync('llms.txt', 'utf8'));
+  expect(linked).not.toEqual([]);
+  expect(['llms.txt', ...linked].filter((path) => !existsSync(path) || !isPacked(path))).toEqual([]);
+});
+
+test('the index links to every page that is not internal', () => {
   const index = 'docs/README.md';
   const linked = relativeLinks(readFileSync(index, 'utf8')).map((link) => targetOf(link, index));
-  const paths = pages.map(({ path }) => path).filter((path) => /^docs\/(?!internals\/)\w+\//.test(path));
-  expect(paths.filter((path) => !linked.includes(path))).toEqual([]);
+  const paths = pages.map(({ path }) => path).filter((path) => /^docs\/(?!internals\/)/.test(path));
+  expect(paths.filter((path) => path !== index && !linked.includes(path))).toEqual([]);
 });
 
 test('every file of the library and every internal page that a page names exists', () => {
