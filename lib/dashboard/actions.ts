@@ -232,7 +232,7 @@ export const ACTIONS = {
   'retry-undos': {
     label: 'Retry undos',
     permission: 'retry',
-    prepare: onJob('The undos were requeued.', ({ site }, id) => site.admin.steps.retryUndos(id)),
+    prepare: onJob('The undos will be retried.', ({ site }, id) => site.admin.steps.retryUndos(id)),
   },
   'forget-steps': {
     label: 'Give up undos',

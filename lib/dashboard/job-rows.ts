@@ -19,7 +19,7 @@ const PREVIEW_LENGTH = 110;
 const MOST_SCANNED_LIVE = 500;
 
 const STORED_ORDER =
-  'These jobs are in their stored order: one state and one queue after another, and the queued jobs mostly oldest first.';
+  'These jobs are in their stored order: one state and one queue after another, and the unfinished jobs mostly oldest first.';
 
 export type JobQuery = JobSearchOptions & { readonly queues: readonly string[]; readonly limit: number };
 

@@ -58,7 +58,7 @@ const STATE_CHECKS: Record<string, Check> = {
   schedules: checkSchedules,
   'shared names': checkSharedNames,
   batches: checkBatches,
-  'jobs between steps': checkSteps,
+  'parked jobs': checkSteps,
   'unfinished undos': checkUndos,
   'debounced jobs': checkDebounces,
 };

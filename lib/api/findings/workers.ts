@@ -76,7 +76,11 @@ async function stalledJobs({ connection, counts }: Scope, fleet: Fleet): Promise
     );
     return [
       {
-        ...warning(`queue ${queue}`, message, `${REVIVE}. A stalled job is redelivered when its lease ends`),
+        ...warning(
+          `queue ${queue}`,
+          message,
+          `${REVIVE}. A stalled job is redelivered when its lease expires`,
+        ),
         ...aboutJobs(connection, 'stalled', queue, 'running'),
         covers: [eventIn(queue, 'stalled'), eventIn(queue, 'crash')],
         coveredBy: [eventIn(queue, 'no-worker')],

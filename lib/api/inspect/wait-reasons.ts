@@ -94,7 +94,7 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
   if (stored && 'state' in stored && stored.state === 'reserved')
     return reason(
       'reserved',
-      `A worker has reserved it, but is not running it. If that worker has crashed, it is redelivered ${formatWhen(stored.dueAt ?? new Date())}.`,
+      `A worker has fetched it, but has not started it. If that worker has crashed, it is redelivered ${formatWhen(stored.dueAt ?? new Date())}.`,
     );
   if (!stored && record?.debounceKey) {
     const waiting = (await connection.feature(Debouncer).records.read(record.debounceKey)).value?.waiting;
@@ -107,7 +107,7 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
     if (Number(stored?.header?.graceRounds) % UNSTARTED_MARK > 0)
       return reason(
         'not-rebuilt',
-        `A worker could not rebuild it, because its class is unknown or has changed, or an encryption key is missing. It is tried again ${formatWhen(runAt)}.`,
+        `A worker has postponed it, because its class is unknown or has changed, or an encryption key is missing. It is tried again ${formatWhen(runAt)}.`,
       );
     if (stored?.header?.deferrals && job.attempts === 0)
       return reason(
@@ -199,7 +199,7 @@ async function positionOf(backend: BrowsingBackend, stored: StoredJob): Promise<
   if (!isPassed && scanned >= MAX_POSITION)
     return reason('queued', `It is one of ${formatCount(MAX_POSITION)}+ ready jobs in its queue.`);
   if (!isPassed)
-    return reason('reserved', 'It has just left the ready jobs, probably because a worker has reserved it.');
+    return reason('reserved', 'It has just left the ready jobs, probably because a worker has fetched it.');
   if (scanned >= MAX_POSITION)
     place += `, unless a job after the first ${formatCount(MAX_POSITION)} has a higher priority`;
   return ahead === 0

@@ -44,7 +44,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
       card(
         'Groups',
         attempt(visit, async () => groups(visit, queue, await status())),
-        site.connection.hasStateStore && markup`<span class="quiet">Without jobs between steps</span>`,
+        site.connection.hasStateStore && markup`<span class="quiet">Without parked jobs</span>`,
       )
     }</div>`;
   const isPreview = !params['state'] && !params['cursor'] && !Object.values(visit.filterParams).some(Boolean);
@@ -71,7 +71,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
       ? [paused && queuePause(visit, queue), ` A queue of the connection ${site.name}, on ${backend.driver}`]
       : [
           badge('warning', 'unknown'),
-          ` No queued job, job class or monitored worker of the connection ${site.name} uses this name.`,
+          ` No job, job class or monitored worker of the connection ${site.name} uses this name.`,
         ],
     actions: [
       isKnown && canPause(backend) && button(visit, site, paused ? 'resume-queue' : 'pause-queue', { queue }),
@@ -187,7 +187,7 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
   const rows = [...largestGroups, ...(await Promise.all(counted))];
   if (rows.length === 0)
     return empty(
-      'No queued job has a group now. With `@Job({ group })`, tenants take turns and can be paused one by one.',
+      'No job in this queue has a group now. With `@Job({ group })`, tenants take turns and can be paused one by one.',
     );
   const badgeOf = ({ isPausedUntilResumed, heldBy, waiting }: GroupStatus): Content =>
     isPausedUntilResumed ? badge('paused') : waiting > 0 && heldBy && badge('held', LIMIT_NAMES[heldBy]);
