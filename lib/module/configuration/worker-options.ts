@@ -78,7 +78,7 @@ export const WORKER_OPTIONS = {
     variable: 'QUEUE_PREFETCH',
     inModule: true,
     summary:
-      'How many jobs may be reserved beyond the free slots. If the worker crashes, each loses an attempt.',
+      'How many jobs may be fetched beyond the free slots. If the worker crashes, each loses an attempt.',
     default: 0,
   },
   maxAttempts: {
