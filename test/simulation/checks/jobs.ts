@@ -17,7 +17,8 @@ export const dependenciesOf = (ledger: Ledger, { plan, previous }: Job): Job[] =
 
 /** Exception: a second message of a failed job looks like a retry, on a broker or once the failed job is deleted. */
 export function mayBeRetried(ledger: Ledger, job: Job, from: number, to: number) {
-  const isUnlisted = ledger.isBroker || job.failures[0]?.endedAt <= to;
+  // After `forget()`, the failure of another message may still be listed under a new id.
+  const isUnlisted = ledger.isBroker || job.failures[0]?.endedAt <= to || ledger.had(job, /^forget$/, 0, to);
   return (
     (job.tags.has('copy') && job.failures.length > 0 && isUnlisted) || ledger.had(job, /^retry/, from, to)
   );
