@@ -67,6 +67,9 @@ export class Observer {
     // A job with a key can have a status only until it ends, and then counts as one without a status.
     if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state))
       job.statuses.length = 0;
+    // BullMQ's `remove()` can delete a waiting job and its status in one commit, without cancelling it first.
+    if (status === null && job.hasStatus && job.state === 'waiting' && ledger.had(job, /^remove$/))
+      job.statuses.push({ at: clock.now, state: 'cancelled' });
     if (status === null || status.state === job.stateAt(Infinity)) return;
     const { state, result, error } = status;
     job.lastStatus = status;
