@@ -207,8 +207,13 @@ class Simulation {
     if (keys.size > 0) await this.#recover();
   }
 
-  async #isDeletingSteps() {
-    return (await this.#servers.storedRecords()).some(({ value }) => value.includes('"forgotten":'));
+  /** Killing a worker while it deletes the steps of a job would be a fault. A deep tree takes several seconds. */
+  async #waitForDeletedSteps() {
+    for (let seconds = 0; seconds < 60; seconds += 1) {
+      const records = await this.#servers.storedRecords();
+      if (!records.some(({ value }) => value.includes('"forgotten":'))) return;
+      await sleep(1_000);
+    }
   }
 
   /** The records of a job go with its history. Those that a fault has left behind expire later. */
@@ -233,15 +238,14 @@ class Simulation {
     // A slow worker may still be deleting records, and killing it now would be a fault.
     const { workerLagMs } = ledger.settings;
     if (isTidy && workerLagMs) await sleep(200 * workerLagMs);
+    if (isTidy) await this.#waitForDeletedSteps();
     for (const days of isTidy ? [2, 70] : [70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
         this.#cluster.killAll();
         await moveTo(HOST, ms + 1);
         this.#cluster.startWorkers(1);
         await sleep(4_000 + 200 * (ledger.settings.workerLagMs ?? 0));
-        // The steps of a deep tree take longer to delete, and killing the worker meanwhile would be a fault.
-        for (let seconds = 0; seconds < 60 && (await this.#isDeletingSteps()); seconds += 1)
-          await sleep(1_000);
+        await this.#waitForDeletedSteps();
         if (ledger.isCalm && clock.now < DAY_MS) await auditRetention(ledger, this.#observer.client);
       }
       // The worker that has just started states its limits, and reports itself.
