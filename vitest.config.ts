@@ -30,7 +30,6 @@ export default defineConfig({
       ...configDefaults.exclude,
       'test/package/node24/**',
       'test/compat/**',
-      'test/backends/orms/**',
       'test/recipes/**',
       'test/programs/**',
     ],

@@ -89,37 +89,49 @@ async function installUnlessCurrent(cwd) {
     await mustRun('npm', ['ci'], { cwd });
 }
 
-/** Installs the libraries of test/backends/orms unless they are current, and runs its tests. */
+/** Runs the tests of a folder that has its own vitest config, because they need the libraries of another package. */
+function testsOfFolder(folder, run) {
+  const vitestArguments = [`--config=${folder}/vitest.config.ts`, ...run.vitestArguments];
+  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+}
+
+/** Installs the package that the steps `orms` and `recipes` share, unless it is current. */
+async function installLibraries() {
+  const cwd = join(root, 'test/recipes');
+  await installUnlessCurrent(cwd);
+  // Some of the recipes need a newer Node. Its package gets the binary in an install script.
+  if (!existsSync(join(cwd, 'node_modules/node/bin/node')))
+    await mustRun('npm', ['rebuild', 'node', '--ignore-scripts=false'], { cwd });
+}
+
+async function generatePrismaClients() {
+  const cwd = join(root, 'test/recipes/orms/prisma');
+  const prisma = join(root, 'test/recipes/node_modules/prisma/build/index.js');
+  // Generating a client needs no engine. Naming an existing file keeps Prisma from downloading one.
+  const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
+  for (const schema of readdirSync(cwd))
+    await mustRun(process.execPath, [prisma, 'generate', `--schema=${schema}`], { cwd, env });
+}
+
+/** Tests transactions and migrations with each supported ORM. */
 async function ormTests(run) {
   // MariaDB and MySQL share their cases, so each needs its own run.
   const runs = [['postgres', 'mariadb'], ['mysql']]
     .map((names) => names.filter((name) => run.backends.includes(name)))
     .filter((names) => names.length > 0);
   if (runs.length === 0) return null;
-  const cwd = join(root, 'test/backends/orms');
-  await installUnlessCurrent(cwd);
-  // Generating a client needs no engine. Naming an existing file keeps Prisma from downloading one.
-  const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
-  for (const schema of readdirSync(join(cwd, 'prisma'))) {
-    await mustRun('npx', ['--no-install', 'prisma', 'generate', `--schema=prisma/${schema}`], { cwd, env });
-  }
-  const vitestArguments = ['--config=test/backends/orms/vitest.config.ts', ...run.vitestArguments];
-  const options = { files: () => true, tags: '!release', builds: ['lib'] };
+  await installLibraries();
+  await generatePrismaClients();
   const counts = [];
-  for (const backends of runs) counts.push(await vitest({ backends, vitestArguments }, options));
+  for (const backends of runs) counts.push(await testsOfFolder('test/recipes/orms', { ...run, backends }));
   return sum(counts);
 }
 
-/** Installs the libraries of test/recipes unless they are current, and follows the pages of docs/recipes. */
+/** Follows the pages of docs/recipes. */
 async function recipeTests(run) {
   if (!run.backends.includes('postgres')) return null;
-  const cwd = join(root, 'test/recipes');
-  await installUnlessCurrent(cwd);
-  // Some of the libraries need a newer Node. Its package gets the binary in an install script.
-  if (!existsSync(join(cwd, 'node_modules/node/bin/node')))
-    await mustRun('npm', ['rebuild', 'node', '--ignore-scripts=false'], { cwd });
-  const vitestArguments = ['--config=test/recipes/vitest.config.ts', ...run.vitestArguments];
-  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+  await installLibraries();
+  return testsOfFolder('test/recipes', run);
 }
 
 /** Installs the tarball next to the programs of test/programs, and runs its tests. */
@@ -132,8 +144,7 @@ async function programTests(run) {
   await ensureBuilt('lib');
   const { tarball } = await pack(join(root, 'build'));
   await mustRun('npm', ['install', '--no-save', tarball], { cwd });
-  const vitestArguments = ['--config=test/programs/vitest.config.ts', ...run.vitestArguments];
-  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+  return testsOfFolder('test/programs', run);
 }
 
 function variantTests(run) {

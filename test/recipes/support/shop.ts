@@ -8,7 +8,7 @@ import { onTestFinished, vi } from 'vitest';
 import manifest from '../../../package.json' with { type: 'json' };
 import { patched } from '../../../scripts/package/getting-started/project.mjs';
 import { mustRun } from '../../../scripts/run.mjs';
-import { createDatabase, type Database } from '../../backends/orms/databases.js';
+import { createDatabase, type Database } from '../orms/databases.js';
 import { codeBlocks, matches } from '../../docs/pages.js';
 import libraries from '../package.json' with { type: 'json' };
 

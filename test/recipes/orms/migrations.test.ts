@@ -36,7 +36,7 @@ async function storeJob(url: string): Promise<number> {
 
 /** Creates a Drizzle project with one table. Returns its folder and a function that runs drizzle-kit there. */
 function drizzleProject({ kind, url, file }: Database, config: object) {
-  const cache = join(import.meta.dirname, 'node_modules/.cache');
+  const cache = join(import.meta.dirname, '../node_modules/.cache');
   mkdirSync(cache, { recursive: true });
   const cwd = mkdtempSync(join(cache, 'drizzle-'));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
@@ -50,7 +50,7 @@ function drizzleProject({ kind, url, file }: Database, config: object) {
   const dbCredentials = { url: kind === 'sqlite' ? file : url };
   const settings = { dialect: kind, schema: './schema.ts', out: './drizzle', dbCredentials, ...config };
   writeFileSync(join(cwd, 'drizzle.config.ts'), `export default ${JSON.stringify(settings)};`);
-  const bin = join(import.meta.dirname, 'node_modules/drizzle-kit/bin.cjs');
+  const bin = join(import.meta.dirname, '../node_modules/drizzle-kit/bin.cjs');
   async function drizzleKit(...args: string[]): Promise<string> {
     const { stdout, stderr } = await promisify(execFile)(process.execPath, [bin, ...args], { cwd });
     return stdout + stderr;

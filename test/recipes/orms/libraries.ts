@@ -138,7 +138,7 @@ const prisma: Library = {
   name: 'Prisma',
   kinds: ['postgresql', 'mysql'],
   open({ kind, url, server }) {
-    const { PrismaClient } = createRequire(import.meta.url)(`./node_modules/.prisma/${kind}`);
+    const { PrismaClient } = createRequire(import.meta.url)(`../node_modules/.prisma/${kind}`);
     const adapter = kind === 'mysql' ? new PrismaMariaDb(server) : new PrismaPg({ connectionString: url });
     const db = new PrismaClient({ adapter }).$extends({});
     return client<typeof db>({
