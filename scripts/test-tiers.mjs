@@ -23,6 +23,7 @@ import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
 import { runMutants } from './test-mutants.mjs';
 import { runSimulation } from './test-simulation.mjs';
+import { inKinds } from './test-steps.mjs';
 import { runVitest } from './vitest.mjs';
 
 const sourceOf = (file) => readFileSync(file, 'utf8');
@@ -218,6 +219,56 @@ const script = (step) => (run) => (run.vitestArguments.length > 0 ? null : step(
 /** A step that takes no vitest arguments and no `--backend`. */
 const general = (step) => (run) => (run.isFiltered ? null : script(step)(run));
 
+/** The steps of the release tier. `--step` accepts the name of a kind or of a step. */
+const RELEASE_KINDS = {
+  package: {
+    title: 'The package',
+    steps: {
+      dependencies: general(() => checkDependencies()),
+      applications: general(checkOlderApplications),
+      typescript: general(checkCompilers),
+      'publish-dry-run': general(checkPublishing),
+      'git-install': general(checkGitInstall),
+      'nest-new': general(checkGettingStarted),
+      monorepo: general(checkMonorepo),
+      recipes: recipeTests,
+      programs: programTests,
+    },
+  },
+  'other-versions': {
+    title: 'Other servers and versions',
+    steps: {
+      variants: variantTests,
+      versions: versionTests,
+      clients: script(checkClients),
+      orms: ormTests,
+      node24: script(checkNode24),
+      compat: general(() => checkCompatibility(['--release'])),
+    },
+  },
+  slow: {
+    title: 'Slow tests',
+    steps: { tagged: taggedTests, alone: aloneTests },
+  },
+  long: {
+    title: 'Long runs',
+    steps: {
+      seeds: randomSeedTests,
+      simulation: general(() => runSimulation(['--seconds=600', '--coverage'])),
+      soak: script(shortSoak),
+      faults: script(runFaultMatrix),
+    },
+  },
+  'self-tests': {
+    title: 'Tests of tests',
+    steps: {
+      tiers: general(checkTiers),
+      'compat-self-test': general(() => checkCompatibility(['--self-test'])),
+      mutants: script(runMutants),
+    },
+  },
+};
+
 export const TIERS = {
   fast: {
     command: 'npm test',
@@ -242,34 +293,8 @@ export const TIERS = {
   },
   release: {
     command: 'npm run test:release',
-    summary:
-      'slow tests, the ORMs, other server and client versions, random seeds, the simulation, Node 24, a short soak, mutants and the fault matrix',
+    summary: 'the package, other servers and versions, slow tests, long runs, and tests of tests',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
-    steps: {
-      tiers: general(checkTiers),
-      tagged: taggedTests,
-      alone: aloneTests,
-      variants: variantTests,
-      orms: ormTests,
-      versions: versionTests,
-      clients: script(checkClients),
-      seeds: randomSeedTests,
-      simulation: general(() => runSimulation(['--seconds=600', '--coverage'])),
-      dependencies: general(() => checkDependencies()),
-      applications: general(checkOlderApplications),
-      typescript: general(checkCompilers),
-      'publish-dry-run': general(checkPublishing),
-      'nest-new': general(checkGettingStarted),
-      monorepo: general(checkMonorepo),
-      recipes: recipeTests,
-      programs: programTests,
-      'git-install': general(checkGitInstall),
-      compat: general(() => checkCompatibility(['--release'])),
-      'compat-self-test': general(() => checkCompatibility(['--self-test'])),
-      node24: script(checkNode24),
-      soak: script(shortSoak),
-      mutants: script(runMutants),
-      faults: script(runFaultMatrix),
-    },
+    ...inKinds(RELEASE_KINDS),
   },
 };
