@@ -68,7 +68,7 @@ export class Shop {
   /** A link would make the package load the repository's copy of Nest. */
   #installQueue(): void {
     const installed = join('node_modules', manifest.name);
-    for (const path of ['package.json', 'dist/lib']) this.copy(path, join(installed, path));
+    for (const path of ['package.json', 'dist/lib', 'docs/deploying']) this.copy(path, join(installed, path));
     const cli = join(this.folder, installed, manifest.bin['kinetis-queue']);
     const bin = join(this.folder, 'node_modules/.bin');
     chmodSync(cli, 0o755);
@@ -85,7 +85,7 @@ export class Shop {
     const text = readFileSync(`docs/recipes/${recipe}.md`, 'utf8');
     for (const { language, code, marker, line } of codeBlocks(text)) {
       const before = text.split('\n').slice(0, line).join('\n');
-      const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma|yaml)|Dockerfile)`/g).at(-1)!;
+      const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma|ya?ml)|Dockerfile)`/g).at(-1)!;
       if (marker.startsWith('file: ')) this.write(path, code);
       else if (language === 'diff') this.write(path, patched(this.read(path), code));
       else if (language === 'sh' && !code.includes('<id>')) await this.#runBlock(code);
@@ -97,6 +97,7 @@ export class Shop {
     const installed = Object.entries(libraries.dependencies).flatMap(([name, version]) => [
       name,
       `${name}@${version.split('.')[0]}`,
+      `${name}@${version.split('.', 2).join('.')}`,
     ]);
     for (const name of matches(code, installs).flatMap((list) => list.split(' ')))
       assert(installed.includes(name), `test/recipes/package.json lacks ${name}.`);
@@ -155,23 +156,23 @@ export class Shop {
   /** Starts Node for the current test. `entries()` parses its JSON log. `stop()` sends SIGTERM and returns the exit code. */
   start(args: string[], env: Record<string, string> = {}) {
     const child = spawn('node', args, { cwd: this.folder, env: { ...ENV, ...env } });
-    const closed = once(child, 'close');
+    const exitCode: Promise<number | null> = once(child, 'close').then(([code]) => code);
     let output = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk));
     onTestFinished(() => {
       child.kill('SIGKILL');
       console.log(output);
     });
-    async function stop(): Promise<number | null> {
+    function stop(): Promise<number | null> {
       child.kill('SIGTERM');
-      return (await closed)[0];
+      return exitCode;
     }
     const entries = () =>
       output
         .split('\n')
         .slice(0, -1)
         .map((line) => JSON.parse(line));
-    return { pid: child.pid, output: () => output, entries, stop };
+    return { pid: child.pid, output: () => output, entries, exitCode, stop };
   }
 
   async startWeb(env: Record<string, string> = {}) {
