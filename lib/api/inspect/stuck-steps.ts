@@ -1,6 +1,7 @@
 // What `doctor` and the dashboard say about jobs with steps that need an operator.
 import type { StepStatus } from '../../contract/index.js';
 import { describeWait, type OwingJob, type StepsAdmin, type WaitingJob } from '../../features/steps/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { formatErrorLine } from '../../internal/format.js';
 
 const MAX_ERROR_WIDTH = 200;
@@ -8,10 +9,9 @@ const MAX_ERROR_WIDTH = 200;
 /** Returns the jobs that owe undos, oldest first. It stops once it has `maxJobs`. */
 export async function owingJobs(steps: StepsAdmin, maxJobs = Infinity): Promise<OwingJob[]> {
   const jobs: OwingJob[] = [];
-  for (let cursor: string | null | undefined; cursor !== null && jobs.length < maxJobs;) {
-    const page = await steps.owing({ limit: 100, cursor });
+  for await (const page of eachPage((start) => steps.owing({ limit: 100, ...start }))) {
     jobs.push(...page.jobs);
-    cursor = page.cursor;
+    if (jobs.length >= maxJobs) break;
   }
   return jobs;
 }

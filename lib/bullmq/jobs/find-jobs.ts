@@ -11,6 +11,7 @@ import {
 } from '../../contract/index.js';
 import { Keys, type Reader } from '../../features/keys/index.js';
 import { isSameEnd, stateIn, type StatusView, timeOf } from '../../features/tracking/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { jobIn } from '../../queue/index.js';
 import { KEEP_ALL } from '../connection/connection.js';
 import { findHeld } from '../flows/flow-members.js';
@@ -190,12 +191,12 @@ export async function* pagesOf(
   // On a broker, the status of a stalled job is still listed with those of the active ones.
   const mayBeStalled = binding.browser === null && BROWSED[state] === 'ready';
   for (const list of mayBeStalled ? (['active', state] as const) : [state]) {
-    let cursor: string | null | undefined;
-    for (let limit = Math.min(firstSize, PAGE_SIZE); cursor !== null; limit = PAGE_SIZE) {
-      const page = await pageOf(binding, list, limit, cursor);
-      cursor = page.cursor;
-      yield page.entries.filter((entry): entry is JobEntry => entry?.state === state);
-    }
+    const pages = eachPage(({ cursor }) => {
+      const limit = cursor === undefined ? Math.min(firstSize, PAGE_SIZE) : PAGE_SIZE;
+      return pageOf(binding, list, limit, cursor);
+    });
+    for await (const { entries } of pages)
+      yield entries.filter((entry): entry is JobEntry => entry?.state === state);
   }
 }
 

@@ -3,6 +3,7 @@ import { stateCursorOf } from '../../contract/index.js';
 import { latestOf, newestPlan, Scheduler, type ScheduleState } from '../../features/schedules/index.js';
 import { Tracker } from '../../features/tracking/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { eachPage } from '../../internal/each-page.js';
 import { checkPush, requestOf, templateOf } from '../../queue/index.js';
 import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../../state/index.js';
 import { warnOfCronDifference } from './cron-difference.js';
@@ -302,11 +303,14 @@ export async function findScheduler(
 export async function listSchedulers(queue: QueueBase, binding: QueueBinding): Promise<JobSchedulerJson[]> {
   const prefix = scheduleNameOf(binding.queue, '');
   const found: (JobSchedulerJson | undefined)[] = [];
-  for (let cursor: string | null = stateCursorOf([0, prefix]); cursor !== null;) {
-    const page = await recordsOf(binding).list(schedules.GROUP, 200, cursor);
+  const pages = eachPage(
+    ({ cursor }) => recordsOf(binding).list(schedules.GROUP, 200, cursor),
+    stateCursorOf([0, prefix]),
+  );
+  for await (const page of pages) {
     const own = page.views.filter(({ id }) => id.startsWith(prefix));
     found.push(...(await Promise.all(own.map(({ id, value }) => jsonOf(queue, binding, id, value)))));
-    cursor = own.length < page.views.length ? null : page.cursor;
+    if (own.length < page.views.length) break;
   }
   return found.filter((each) => each !== undefined).sort((a, b) => (a.next ?? 0) - (b.next ?? 0));
 }

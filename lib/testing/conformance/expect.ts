@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { InvalidQueueArgumentException, QueuedJob } from '../../contract/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import type { ReserveResult } from '../../queue/index.js';
 
 /** A longer value is shortened in a message. The error still has all of it. */
@@ -35,13 +36,10 @@ export async function allPages<Page extends { readonly cursor: string | null }, 
   limit = 3,
 ): Promise<Entry[]> {
   const entries: Entry[] = [];
-  let cursor: string | null = null;
-  do {
-    const page = await list({ limit, ...(cursor !== null && { cursor }) });
+  for await (const page of eachPage((start) => list({ limit, ...start }))) {
     assert.ok(entriesOf(page).length <= limit, 'A page must not exceed its limit.');
     entries.push(...entriesOf(page));
-    cursor = page.cursor;
-  } while (cursor !== null);
+  }
   return entries;
 }
 

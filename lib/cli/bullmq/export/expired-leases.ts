@@ -1,4 +1,5 @@
 import type { BrowsingBackend } from '../../../contract/index.js';
+import { eachPage } from '../../../internal/each-page.js';
 import { jobIn } from '../../../queue/index.js';
 import { BATCH_SIZE } from '../../transfer.js';
 
@@ -11,17 +12,13 @@ export async function requeueExpired(
   queue: string,
   stop: AbortSignal,
 ): Promise<void> {
+  if (stop.aborted) return;
   const ids: string[] = [];
-  for (let cursor: string | null | undefined; cursor !== null && !stop.aborted;) {
-    const page = await backend.listJobs({
-      queue,
-      state: 'ready',
-      limit: BATCH_SIZE,
-      ...(cursor !== undefined && { cursor }),
-    });
+  const pages = eachPage((start) => backend.listJobs({ queue, state: 'ready', limit: BATCH_SIZE, ...start }));
+  for await (const page of pages) {
     // Each delivery raises the serial.
     ids.push(...page.jobs.filter(({ header }) => Number(header?.serial) > 0).map(({ id }) => id));
-    cursor = page.cursor;
+    if (stop.aborted) return;
   }
   while (ids.length > 0 && !stop.aborted)
     await Promise.all(ids.splice(0, BATCH_SIZE).map((id) => requeueIfExpired(backend, queue, id)));
