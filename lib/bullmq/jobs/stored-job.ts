@@ -8,6 +8,7 @@ import {
 } from '../../contract/index.js';
 import { NO_KEYS, openArguments } from '../../encryption/index.js';
 import { BULLMQ_PREFIX } from '../../features/schedules/index.js';
+import { BoundedCache } from '../../internal/bounded-cache.js';
 import { taggedCodec } from '../../jobs/arguments/tagged-codec.js';
 import { type DefinedJobClass, defineJob } from '../../jobs/define-job.js';
 import type { DefinedJob } from '../../jobs/index.js';
@@ -77,7 +78,7 @@ const SHARED_LEVELS = [100, 300, 1_000, 3_000, 10_000, 30_000, 100_000, 300_000,
 const MAX_LEVELS = 15;
 const MAX_CLASSES = 1_000;
 const DATA = taggedCodec([]);
-const classes = new Map<string, DefinedJobClass<unknown>>();
+const classes = new BoundedCache<string, DefinedJobClass<unknown>>(MAX_CLASSES);
 let serial = 0;
 
 export function digestOf(text: string): string {
@@ -200,9 +201,9 @@ function isDeeper(value: unknown, levels: number): boolean {
 
 /** Some applications put an id in each name, so the cache is bounded. */
 export function classOf(name: string): DefinedJobClass<unknown> {
-  let found = classes.get(name);
+  const found = classes.get(name);
   if (found !== undefined) return found;
-  if (classes.size >= MAX_CLASSES) classes.clear();
-  classes.set(name, (found = defineJob<unknown>(name, { track: { args: true } })));
-  return found;
+  const defined = defineJob<unknown>(name, { track: { args: true } });
+  classes.set(name, defined);
+  return defined;
 }

@@ -7,6 +7,7 @@
 // - Any other job may be a new culprit. If it arrives together with a job at risk, it lets that job take its turn first.
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import { type Capabilities, QueuedJob } from '../../contract/index.js';
+import { BoundedCache } from '../../internal/bounded-cache.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
@@ -77,8 +78,11 @@ interface Turn {
 class SharedProcess {
   readonly workers = new Set<RunAlone>();
   readonly slotFreed = new Wakeup();
-  /** Since when each requeued job waits for its turn, by id and attempt. */
-  readonly waitingSince = new Map<string, number>();
+  /**
+   * Since when each requeued job waits for its turn, by id and attempt. It is bounded, because this process does not learn
+   * when another one has run the job.
+   */
+  readonly waitingSince = new BoundedCache<string, number>(MAX_REMEMBERED_JOBS);
   turn: Turn | null = null;
   /** A job has arrived that seems to be at risk, and it may not have asked for its turn yet. */
   expectsJobAtRisk = false;
@@ -261,8 +265,6 @@ export class RunAlone implements Feature {
   #waitedMs(delivery: Delivery): number {
     const { waitingSince } = this.#process;
     const key = `${delivery.job.id}/${this.#attemptOf(delivery)}`;
-    // This process does not learn when another one has run the job.
-    if (waitingSince.size > MAX_REMEMBERED_JOBS) waitingSince.clear();
     const since = waitingSince.get(key) ?? performance.now();
     waitingSince.set(key, since);
     return performance.now() - since;
