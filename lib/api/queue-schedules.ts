@@ -186,12 +186,14 @@ export class QueueSchedules {
         `remove(): the schedule "${name}" is declared in code. Call pause(), or delete it from provideSchedules().`,
       );
     }
-    let existed = false;
-    await records.update(name, async (state, { record }) => {
-      if (state) await withdrawDelayed(this.#connection.feature(Tracker), state);
-      existed = record !== null;
-      return null;
-    });
+    const { facts: existed } = await records.decide(
+      name,
+      async ({ value, record }) => {
+        if (value) await withdrawDelayed(this.#connection.feature(Tracker), value);
+        return record !== null;
+      },
+      () => null,
+    );
     await this.#scheduler.runs.remove(name);
     return existed;
   }

@@ -61,14 +61,16 @@ export class RateWindow {
 
   async #count({ max, duration }: RateLimiterOptions): Promise<number> {
     const requestedAt = performance.now();
-    let waitMs = 0;
-    await this.records.update('', (window, { now }) => {
-      const { starts, until } =
-        window && window.until > now ? window : { starts: 0, until: now + Math.ceil(duration) };
-      this.#endsAt = requestedAt + until - now;
-      waitMs = starts < max ? 0 : until - now;
-      return waitMs > 0 ? undefined : { starts: starts + 1, until };
-    });
-    return waitMs;
+    const { facts } = await this.records.decide(
+      '',
+      ({ value: window, now }) => {
+        const { starts, until } =
+          window && window.until > now ? window : { starts: 0, until: now + Math.ceil(duration) };
+        this.#endsAt = requestedAt + until - now;
+        return { starts, until, waitMs: starts < max ? 0 : until - now };
+      },
+      ({ starts, until, waitMs }) => (waitMs > 0 ? undefined : { starts: starts + 1, until }),
+    );
+    return facts.waitMs;
   }
 }

@@ -109,23 +109,30 @@ export class WorkerReport implements Feature {
     const times = this.#finishedAt[state].splice(0);
     if (times.length === 0) return;
     const most = Math.min(Math.ceil(this.owner.opts.metrics?.maxDataPoints ?? 0), MetricsTime.ONE_MONTH);
-    let ended: number[] = [];
-    await this.#records.totals.update(state, (stored) => {
-      let { count = 0, prevTS = times[0] as number, prevCount = 0 } = stored ?? {};
-      ended = [];
-      for (const at of times) {
-        const passed = Math.min(Math.floor(at / MINUTE_MS) - Math.floor(prevTS / MINUTE_MS), most);
-        if (passed > 0) {
-          ended = [...Array.from({ length: passed - 1 }, () => 0), count - prevCount, ...ended];
-          [prevTS, prevCount] = [at, count];
-        }
-        count += 1;
-      }
-      return { count, prevTS, prevCount };
-    });
-    if (ended.length > 0)
+    const { facts } = await this.#records.totals.decide(
+      state,
+      ({ value }) => withFinishedJobs(value, times, most),
+      ({ totals }) => totals,
+    );
+    const { endedMinutes } = facts;
+    if (endedMinutes.length > 0)
       await this.#records.minutes.update(state, (old) => ({
-        data: ended.concat(old?.data ?? []).slice(0, most),
+        data: endedMinutes.concat(old?.data ?? []).slice(0, most),
       }));
   }
+}
+
+/** Adds the jobs that finished at `times`. `endedMinutes` has the counts of the minutes that this ends, newest first. */
+function withFinishedJobs(stored: Metrics['meta'] | null, times: readonly number[], maxMinutes: number) {
+  let { count = 0, prevTS = times[0] as number, prevCount = 0 } = stored ?? {};
+  let endedMinutes: number[] = [];
+  for (const at of times) {
+    const passed = Math.min(Math.floor(at / MINUTE_MS) - Math.floor(prevTS / MINUTE_MS), maxMinutes);
+    if (passed > 0) {
+      endedMinutes = [...Array.from({ length: passed - 1 }, () => 0), count - prevCount, ...endedMinutes];
+      [prevTS, prevCount] = [at, count];
+    }
+    count += 1;
+  }
+  return { totals: { count, prevTS, prevCount }, endedMinutes };
 }

@@ -55,15 +55,26 @@ type AddedRun = Readonly<{ job: Job; state: ScheduleState; isPushed: boolean }>;
 
 const CALL = 'upsertJobScheduler()';
 
-const changeScheduler = (
-  binding: QueueBinding,
-  id: string,
-  change: Parameters<Scheduler['updateAndPush']>[1],
-) => binding.connection.feature(Scheduler).updateAndPush(scheduleNameOf(binding.queue, id), change);
 const repeatIn = (template?: JobTemplate | null) => labelOf(template?.body.metadata)?.scheduler?.repeat ?? {};
 /** Otherwise the timer pushes each job when it is due. A broker limits delays, and cannot replace a job. */
 const pushesAhead = (binding: QueueBinding, state: ScheduleState) =>
   binding.browser !== null && !state.paused;
+
+/** Stores the `state` of a decision, unless that is undefined. Returns the decision of the attempt that counted. */
+async function changeScheduler<Decision extends { readonly state: ScheduleState | undefined }>(
+  binding: QueueBinding,
+  id: string,
+  decide: (stored: ScheduleState | null, now: number) => Promise<Decision>,
+): Promise<Decision> {
+  let decision!: Decision;
+  await binding.connection
+    .feature(Scheduler)
+    .updateAndPush(scheduleNameOf(binding.queue, id), async (stored, now) => {
+      decision = await decide(stored, now);
+      return decision.state;
+    });
+  return decision;
+}
 
 /** Replaces the scheduler's next job and returns the new one, or undefined if the scheduler has ended. */
 export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, source: Upsert) {
@@ -74,14 +85,12 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
   const { plan, template } = await schedules.planOf(connection, CALL, name, options);
   await warnOfCronDifference(given.pattern);
   const repeat = repeatIn(template);
-  let added: AddedRun | undefined;
-  let replaced: schedules.Firing | undefined;
   const order = binding.events.nextOrder();
-  await changeScheduler(binding, id, async (stored, now) => {
+  const decision = await changeScheduler(binding, id, async (stored, now) => {
     const old = repeatIn(stored?.template);
     const mayReplace = stored !== null && pushesAhead(binding, stored);
     const before = mayReplace ? await schedules.withdrawLatest(connection.feature(Tracker), stored) : stored;
-    replaced = stored && before !== stored ? latestOf(stored) : undefined;
+    const replaced = stored && before !== stored ? latestOf(stored) : undefined;
 
     // An unchanged scheduler keeps its due times and its remaining runs, also if it was imported.
     const kept = before && timingOf(old, calledAt) === timingOf(repeat, calledAt) ? newestPlan(before) : null;
@@ -109,19 +118,19 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
       at = next(at);
 
     const count = repeat.limit ? repeat.limit - schedules.runsLeft(state, newestPlan(state)) + 1 : 1;
-    added = await withRun(queue, binding, state, {
+    const added = await withRun(queue, binding, state, {
       id,
       at,
       now,
       repeat: { ...given, ...repeat, count },
       telemetry: source.telemetry,
     });
-    return added?.state ?? (stored ? state : undefined);
+    return { state: added?.state ?? (stored ? state : undefined), added, replaced };
   });
   connection.timers.expect();
-  announce(binding, added, order);
-  await forgetCancelled(binding, id, replaced);
-  return added?.job;
+  announce(binding, decision.added, order);
+  await forgetCancelled(binding, id, decision.replaced);
+  return decision.added?.job;
 }
 
 /** The name, the data, the options and the timing of a scheduler's jobs. */
@@ -219,11 +228,9 @@ export async function advanceScheduler(
 ) {
   const id = job.repeatJobKey as string;
   const name = scheduleNameOf(binding.queue, id);
-  let added: AddedRun | undefined;
-  await changeScheduler(binding, id, async (stored, now) => {
-    added = undefined;
+  const decision = await changeScheduler(binding, id, async (stored, now) => {
     const latest = stored && latestOf(stored);
-    if (stored === null || latest?.id !== nativeId) return undefined;
+    if (stored === null || latest?.id !== nativeId) return { state: undefined };
     // A job that the timer has pushed has only the options of the template.
     const own = job.opts.repeat ?? { ...repeatIn(stored.template), count: stored.runs ?? 1 };
     job.opts = { ...job.opts, repeat: own, ...(own.pattern && { prevMillis: latest.at }) };
@@ -234,10 +241,16 @@ export async function advanceScheduler(
       Math.max(latest.at, Date.now() - (own.every ? 1 : 0), (newestPlan(state).startAt ?? 0) - 1),
     );
     const repeat = { ...own, count: (own.count ?? 0) + 1 };
-    added = await withRun(queue, binding, state, { id, at, repeat, now, telemetry: job.opts.telemetry });
-    return added?.state ?? state;
+    const added = await withRun(queue, binding, state, {
+      id,
+      at,
+      repeat,
+      now,
+      telemetry: job.opts.telemetry,
+    });
+    return { state: added?.state ?? state, added };
   });
-  announce(binding, added);
+  announce(binding, decision.added);
 }
 
 function announce({ events }: QueueBinding, added: AddedRun | undefined, order?: number): void {
@@ -254,15 +267,17 @@ export async function restoreNextJob(
 ) {
   const id = label.scheduler?.id as string;
   const { value: notes } = await binding.notes.read(nativeId);
+  // If an attempt has cancelled the job and then conflicts, the job must be forgotten even if the next attempt changes nothing.
   let cleared: schedules.Firing | undefined;
   await changeScheduler(binding, id, async (stored, now) => {
-    if (stored === null || latestOf(stored)?.id !== nativeId) return undefined;
+    if (stored === null || latestOf(stored)?.id !== nativeId) return { state: undefined };
     const state = await schedules.withdrawLatest(binding.connection.feature(Tracker), stored);
     cleared = state === stored ? undefined : latestOf(stored);
     const repeat = label.opts.repeat ?? repeatIn(state.template);
     const { telemetry } = withShownContext(label.opts);
     const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now, telemetry };
-    return run && (await withRun(queue, binding, state, run, notes ?? undefined))?.state;
+    const added = run && (await withRun(queue, binding, state, run, notes ?? undefined));
+    return { state: added?.state };
   });
   await forgetCancelled(binding, id, cleared);
 }
