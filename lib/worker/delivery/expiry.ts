@@ -10,7 +10,7 @@ import {
 } from '../../contract/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
-import { canResend, copyOf } from './resend.js';
+import { canResend, copyOf, hasNeverStarted } from './resend.js';
 import { fail } from './verdict.js';
 
 const MOST_MARKS = WAKE_MARK / UNSTARTED_MARK - 1;
@@ -51,10 +51,9 @@ export function keepingExpiry(
   delivery: ExpiringDelivery,
   capabilities: Capabilities,
 ): Settlement {
-  const { job, instance, expiresAt } = delivery;
+  const { job, expiresAt } = delivery;
   const { receipt, changes, delaySeconds } = release;
   const { header, body } = job;
-  const isUnstarted = instance === null && job.attempts === 1;
   const fillMs = Math.round((expiresAt ?? 0) - (expiryOf(job, capabilities) ?? expiresAt ?? 0));
   if (capabilities.freeDeferral) {
     const marks = Math.min(
@@ -62,7 +61,8 @@ export function keepingExpiry(
       MOST_MARKS,
     );
     const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
-    return { ...release, changes: { graceRounds: rounds + (isUnstarted ? marks * UNSTARTED_MARK : 0) } };
+    const graceRounds = rounds + (hasNeverStarted(delivery) ? marks * UNSTARTED_MARK : 0);
+    return { ...release, changes: { graceRounds } };
   }
   if (!canResend(delivery, capabilities, delaySeconds)) return release;
   const copy = copyOf(job, delaySeconds, { ...body, dueAt: (body.dueAt ?? 0) + fillMs });

@@ -9,16 +9,21 @@ import {
 } from '../../contract/index.js';
 import type { HeldDelivery } from '../../queue/index.js';
 
+/** Whether the job is on its first attempt, and this delivery has not reached its handler. */
+export function hasNeverStarted({ job, instance }: HeldDelivery): boolean {
+  return instance === null && job.attempts === 1;
+}
+
 /** A new message starts at its first attempt, so only a job on its first attempt can be replaced. */
 export function canResend(
-  { job, instance, lease }: HeldDelivery,
+  delivery: HeldDelivery,
   { freeDeferral, maxPushDelaySeconds }: Capabilities,
   delaySeconds = 0,
 ): boolean {
   if (freeDeferral || delaySeconds > maxPushDelaySeconds) return false;
-  const isUnstarted = instance === null && job.attempts === 1;
+  const { job, lease } = delivery;
   const isHeld = lease === null || performance.now() < lease.endsAt;
-  return isUnstarted && isHeld && job.header.uniqueKey === null;
+  return hasNeverStarted(delivery) && isHeld && job.header.uniqueKey === null;
 }
 
 export function copyOf(job: QueuedJob, delaySeconds: number, body = job.body): NewJob {
