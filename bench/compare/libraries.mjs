@@ -55,7 +55,7 @@ const ours = [
   setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues', isOptional: true }),
 ];
 /** The same as "ours" in other processes, which shows how large a ratio can get by chance. It comes last in a list. */
-const control = setup('control', {}, ['drain.c10', 'enqueue.one'], { process: 'control' });
+export const control = setup('control', {}, ['drain.c10', 'enqueue.one'], { process: 'control' });
 const prefetch = setup('prefetch', { prefetch: PREFETCH }, PREFETCHING, {
   title: 'with prefetch',
   process: 'prefetch',

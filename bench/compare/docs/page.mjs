@@ -1,6 +1,6 @@
 // The parts of the docs that are computed from saved results. Each replaces the text after `<!-- measured: name -->`.
 import { figureIn, figureOf, numberText, quantile, ratioIn, spreadText } from '../figures.mjs';
-import { comparisons, HEADLINE_BACKENDS } from '../libraries.mjs';
+import { comparisons, control, HEADLINE_BACKENDS } from '../libraries.mjs';
 
 /** The timed columns of the main table. */
 const TIMED = {
@@ -102,11 +102,11 @@ function spreadOf(results) {
 
 /** What the ratio of two equal libraries comes to. */
 function controlOf(results) {
-  const columns = ['drain.c10', 'enqueue.one'];
+  const columns = control.only;
   const rows = results.map((result) => [
     titleOf(result),
     ...columns
-      .map((name) => ratioIn(result, name, 'ours', 'control'))
+      .map((name) => ratioIn(result, name, 'ours', control.name))
       .map((ratio) => (ratio === null ? '' : spreadText(ratio))),
   ]);
   return [
