@@ -1,7 +1,7 @@
 // A worker under runWorker(). This file is also the entry of its children.
 import 'reflect-metadata';
 import * as lib from '../../dist/lib/index.js';
-import { SILENT } from '../compare/drivers/ours.mjs';
+import { jobOver, SILENT } from '../compare/drivers/ours.mjs';
 import { backendOf } from '../compare/testbed.mjs';
 import { compute } from './compute.mjs';
 import { drain } from './drain.mjs';
@@ -19,28 +19,14 @@ export const commands = {
   },
 };
 
-class Work {
-  plain() {}
-  empty() {}
-  cpu = compute;
-}
+/** The provider of each kind of job. The name of the kind is its token. */
+const WORK = {
+  plain: { handled() {} },
+  empty: { handled() {} },
+  cpu: { handled: () => compute() },
+};
 
-function jobOf(kind, queue) {
-  class BenchJob {
-    constructor(invoice, address, at, note) {
-      this.invoice = invoice;
-      this.address = address;
-      this.at = at;
-      this.note = note;
-    }
-
-    async handle(work) {
-      return work[kind]();
-    }
-  }
-  lib.Job({ name: kind, queue, inject: [Work], isolated: kind !== 'plain' })(BenchJob);
-  return BenchJob;
-}
+const jobOf = (kind, queue) => jobOver(kind, { name: kind, queue, isolated: kind !== 'plain' });
 
 /**
  * Registers a job for each of `kinds`, and drains the first. The worker watches `queueCount` queues, and a second kind
@@ -68,7 +54,11 @@ export async function open(where, options) {
         isolation: { entry: import.meta.url, maxProcesses, idleSeconds: IDLE_SECONDS },
       }),
     ],
-    providers: [Work, Listener, ...lib.provideJobs(...jobs.values())],
+    providers: [
+      ...kinds.map((kind) => ({ provide: kind, useValue: WORK[kind] })),
+      Listener,
+      ...lib.provideJobs(...jobs.values()),
+    ],
   };
 
   function configure(app) {

@@ -36,7 +36,8 @@ class Listener {
 }
 OnJobEvent(JobSucceeded)(Listener.prototype, 'succeeded');
 
-function jobOver(provider, options, hasSecret = false) {
+/** Returns a new job class whose handler calls `handled()` of the provider. */
+export function jobOver(provider, options, hasSecret = false) {
   class SendInvoice {
     constructor(invoice, address, at, note) {
       this.invoice = invoice;
