@@ -8,8 +8,8 @@ import {
   parseArgument,
   type QueueLimits,
 } from '../../../lib/contract/index.js';
-import { sleep } from '../../../lib/internal/time.js';
 import { defineJob } from '../../../lib/jobs/index.js';
+import { WaitingArea } from '../../../lib/worker/fetch/waiting-area.js';
 import { ChildPool, QueueWorker, type WorkerOptions } from '../../../lib/worker/index.js';
 import { describeOnEachStore, type OpenStore } from '../../features/groups/stores.js';
 import { waitFor } from '../../support/eventually.js';
@@ -169,12 +169,22 @@ describeOnEachStore('isolated jobs that wait for a child', (open, store) => {
     'run in a worker that takes one job, also if their requeue is slow',
     async () => {
       const options = { once: true };
-      const { fixture, worker, proceed } = await setUp(open, { limits: { rate: RATE }, options });
+      const { fixture, worker, proceed, untilBlocked } = await setUp(open, {
+        limits: { rate: RATE },
+        options,
+      });
       await fixture.queue.push(new Render({}));
+      const running = worker.run();
+      await untilBlocked();
+      // The requeue lasts until the worker waits for it. A worker that polls first finds no job, and waits only as it stops.
+      const waitsForRequeues = vi.spyOn(WaitingArea.prototype, 'requeuesEnded');
+      onTestFinished(() => waitsForRequeues.mockRestore());
       const { backend } = fixture.connection;
       const settle = backend.settle.bind(backend);
-      backend.settle = (settlements) => sleep(50).then(() => settle(settlements));
-      const running = worker.run();
+      backend.settle = async (settlements) => {
+        await waitFor('the worker to wait for its requeue', () => waitsForRequeues.mock.calls.length > 0);
+        return settle(settlements);
+      };
       await proceed();
       await Promise.race([running, proceed()]);
       await running;
