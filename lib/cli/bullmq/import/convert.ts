@@ -1,4 +1,9 @@
 import type { JobsOptions, RepeatOptions } from '../../../bullmq/jobs/job-options.js';
+import {
+  type StoredOptions,
+  withShownContext,
+  withStoredContext,
+} from '../../../bullmq/jobs/stored-context.js';
 import type { SourceJob } from '../../../bullmq/jobs/stored-job.js';
 import type { SourceScheduler } from '../../../bullmq/schedulers/stored-scheduler.js';
 import { InvalidQueueArgumentException } from '../../../contract/index.js';
@@ -22,9 +27,8 @@ function parse(text: string | undefined): unknown {
 }
 
 function optionsOf(text: string | undefined): JobsOptions {
-  const { tm: metadata, omc: omitContext, ...stored } = (parse(text) ?? {}) as Record<string, unknown>;
-  if (metadata !== undefined || omitContext !== undefined) stored['telemetry'] = { metadata, omitContext };
-  const kept = Object.entries(stored).filter(([name]) => !SPENT.has(name));
+  const shown = withShownContext((parse(text) ?? {}) as StoredOptions);
+  const kept = Object.entries(shown).filter(([name]) => !SPENT.has(name));
   const opts: JobsOptions = Object.fromEntries(
     kept.map(([name, value]) => [LONG_NAMES.get(name) ?? name, value]),
   );
@@ -38,8 +42,7 @@ export function storedOptionsOf({ deduplication, keepLogs, telemetry, ...rest }:
     ...rest,
     de: deduplication,
     kl: keepLogs,
-    tm: telemetry?.metadata,
-    omc: telemetry?.omitContext,
+    ...(telemetry && withStoredContext({ telemetry })),
   });
 }
 
