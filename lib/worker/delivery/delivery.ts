@@ -16,20 +16,21 @@ import {
   NOTHING_TO_DISPOSE,
   secretsOf,
 } from '../../jobs/index.js';
-import type { Feature, HeldDelivery, Verdict } from '../../queue/index.js';
+import type { byHook, Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
 import { AckCommit } from '../../state/index.js';
 import type { Chunk } from '../chunks/chunk.js';
 import { type IsolatedRun, KILL_SECONDS } from '../isolation/isolated-run.js';
-import { errorFields } from '../report/log.js';
-import { endSpan } from '../report/reporter.js';
+import type { WorkerDependencies, WorkerOptions } from '../options.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+import { endSpan, type Reporter } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
 import { Completion } from './completion.js';
-import type { SharedContext } from './context.js';
 import { expiryOf, verdictOnExpiry } from './expiry.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
-import type { SettlementResult } from './settlement.js';
+import type { Postponements } from './postponements.js';
+import type { SettlementResult, SettlementSender } from './settlement.js';
 import {
   fail,
   readable,
@@ -53,7 +54,25 @@ type State =
   | 'settled' // Listeners and hooks run, and the scope is disposed.
   | 'abandoned'; // It is settled, but its handler ignores the timeout and keeps the slot.
 
-export type DeliveryContext = SharedContext<Delivery>;
+/** What the deliveries of one worker share. */
+export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
+  readonly options: WorkerOptions;
+  readonly features: readonly Feature[];
+  readonly having: ReturnType<typeof byHook>;
+  readonly telemetry: TelemetryGuard;
+  readonly log: WorkerLog;
+  readonly reporter: Reporter;
+  readonly postponements: Postponements;
+  readonly sender: SettlementSender;
+  readonly watchdog: { watch(delivery: Delivery): void; checkLag(delivery: Delivery): void };
+  readonly slots: {
+    settlementSent(delivery: Delivery, verdict: Verdict): void;
+    settlementFailed(delivery: Delivery): void;
+  };
+  readonly onAbandoned: () => void;
+  /** For an abandoned delivery, whose `run()` cannot reject until its handler ends. */
+  readonly onInternalError: (error: unknown) => void;
+}
 
 /** The life of one delivery, from its reservation to the disposal of its scope. The methods are in that order. */
 export class Delivery implements HeldDelivery {
@@ -308,7 +327,8 @@ export class Delivery implements HeldDelivery {
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
     if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
     if (this.ack?.isApplied === false) {
-      [this.ack, this.isRepeating] = [undefined, true];
+      this.ack = undefined;
+      this.isRepeating = true;
       slots.settlementFailed(this);
       return this.#send(SUCCEED);
     }
