@@ -351,7 +351,7 @@ export class QueueWorker {
     };
     this.#waiting = waiting;
     this.#fetchLoop = new FetchLoop(context, this.#log);
-    this.#alone.join(this.#stopped.signal, features);
+    this.#alone.join(this.#stopped.signal);
     const result = await this.#fetchLoop.run(() => features.forEach(this.#startTasks));
     this.#stopping.abort();
     // Handlers that ignored their timeout may never end.

@@ -11,13 +11,7 @@ import { BoundedCache } from '../../internal/bounded-cache.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
-import {
-  type Feature,
-  type HeldDelivery,
-  type ReserveResult,
-  startMarginMs,
-  type Verdict,
-} from '../../queue/index.js';
+import type { Feature, HeldDelivery, ReserveResult, Verdict } from '../../queue/index.js';
 import { requeue, type RequeueOptions } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { WorkerLog } from '../report/log.js';
@@ -95,7 +89,6 @@ export class RunAlone implements Feature {
   readonly #worker: Worker;
   readonly #process: SharedProcess;
   readonly #crashesUntilRisk: number;
-  #features: readonly Feature[] = [];
 
   /** The workers of one application have the same registry, and make room for each other. */
   constructor(registry: JobRegistry, worker: Worker) {
@@ -109,8 +102,7 @@ export class RunAlone implements Feature {
   }
 
   /** Call when the worker's fetch loop exists. */
-  join(stopped: AbortSignal, features: readonly Feature[]): void {
-    this.#features = features;
+  join(stopped: AbortSignal): void {
     stopped.addEventListener('abort', () => this.#leave());
     this.#process.workers.add(this);
     if (this.#process.turn !== null) void this.#worker.fetching()?.suspend(OTHER_RUNS_ALONE);
@@ -176,7 +168,7 @@ export class RunAlone implements Feature {
   /** A job at risk may be later in the same poll, or on its way in another. A suspect could crash before it is seen. */
   async #admitSuspect(delivery: Delivery): Promise<Verdict | undefined> {
     // A rate has already counted the job. Its margin is shared by the pause, the wait for polls and the start itself.
-    const allowedMs = startMarginMs(this.#features, delivery) / 3;
+    const allowedMs = delivery.startMarginMs / 3;
     if (this.#process.pausesLeft > 0) {
       this.#process.pausesLeft -= 1;
       await beforeStart(delivery, sleep(Math.ceil(Math.random() * Math.min(JITTER.longestMs, allowedMs))));
@@ -197,8 +189,7 @@ export class RunAlone implements Feature {
    * both leases would expire together, and the next poll would repeat that with the last attempt of the job at risk.
    */
   async #yieldToJobAtRisk(delivery: Delivery): Promise<Verdict | undefined> {
-    const deadline =
-      performance.now() + Math.min(LONGEST_YIELD_MS, startMarginMs(this.#features, delivery) / 3);
+    const deadline = performance.now() + Math.min(LONGEST_YIELD_MS, delivery.startMarginMs / 3);
     const isDeciding = ({ slot, hasStarted, state }: Delivery): boolean =>
       slot >= 0 && !hasStarted && state !== 'settled';
     const wait = async (): Promise<void> => {

@@ -391,6 +391,11 @@ export class Delivery implements HeldDelivery {
     return this.#abort.stopReason !== null;
   }
 
+  /** How long after a rate has counted the job it may start. It is `Infinity` without a rate. */
+  get startMarginMs(): number {
+    return Math.min(...this.#context.features.map((each) => each.startMarginMs?.(this) ?? Infinity));
+  }
+
   get durationMs(): number {
     return (this.#pausedAt ?? performance.now()) - this.startedAt;
   }

@@ -69,7 +69,7 @@ export class IsolatedJobs implements PoolUser {
     this.copiesResult = context.listeners.some(({ events }) => events.includes(JobSucceeded));
     this.#context = context;
     this.#actions = actions;
-    this.#rated = new RatedStarts(context, pool);
+    this.#rated = new RatedStarts(context.connection.backend, pool);
     this.#window = new PrefetchWindow({ prefetch: Infinity, concurrency: pool.maxProcesses });
   }
 

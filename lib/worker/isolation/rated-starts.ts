@@ -1,7 +1,6 @@
-import { hasGroups } from '../../contract/index.js';
+import { hasGroups, type QueueBackend } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
-import { type Feature, startMarginMs } from '../../queue/index.js';
-import type { Delivery, DeliveryContext } from '../delivery/delivery.js';
+import type { Delivery } from '../delivery/delivery.js';
 import type { ChildPool } from './child-pool.js';
 import type { Child } from './child-process.js';
 
@@ -23,15 +22,13 @@ interface KeptChild {
  * its return, or the jobs of other queues would take the child every time.
  */
 export class RatedStarts {
-  readonly #features: readonly Feature[];
   readonly #pool: ChildPool;
   /** Other backends count a job when it has its child. Without a refund, the child could end before the job's next start. */
   readonly #countsAtReserve: boolean;
   readonly #waited = new WeakSet<Delivery>();
   readonly #kept = new Set<KeptChild>();
 
-  constructor({ connection: { backend }, features }: DeliveryContext, pool: ChildPool) {
-    this.#features = features;
+  constructor(backend: QueueBackend, pool: ChildPool) {
     this.#pool = pool;
     this.#countsAtReserve = hasGroups(backend) && backend.refundStart !== undefined;
   }
@@ -43,9 +40,7 @@ export class RatedStarts {
 
   isLate(delivery: Delivery, now: number): boolean {
     // The other half of the margin is for the reserve and the start itself.
-    return (
-      this.#waited.has(delivery) && now - delivery.startedAt > startMarginMs(this.#features, delivery) / 2
-    );
+    return this.#waited.has(delivery) && now - delivery.startedAt > delivery.startMarginMs / 2;
   }
 
   hasChildFor(delivery: Delivery, now: number): boolean {
