@@ -56,8 +56,10 @@ type Field =
   | 'delay'
   | 'priority'
   | 'timestamp'
-  | `attempts${'Made' | 'Started'}`
-  | `${'processed' | 'finished'}On`
+  | 'attemptsMade'
+  | 'attemptsStarted'
+  | 'processedOn'
+  | 'finishedOn'
   | 'failedReason'
   | 'repeatJobKey'
   | 'deduplicationId';
@@ -187,24 +189,20 @@ export class Job<
 
   /** Like `toJSON()`, with the data, the result and the stack traces as strings of JSON. */
   asJSON(): Partial<Record<Field | 'stalledCounter' | 'parent' | 'parentKey', Untyped>> {
-    const { id = '', name, opts, progress, attemptsMade, attemptsStarted, stalledCounter, timestamp } = this;
-    const { processedOn, finishedOn, repeatJobKey, deduplicationId } = this;
-    const counters = {
-      progress,
-      attemptsMade,
-      attemptsStarted,
-      stalledCounter,
-      timestamp,
-      processedOn,
-      finishedOn,
-    };
+    const { id = '' } = this;
     return {
       id,
-      name,
-      opts,
-      repeatJobKey,
-      deduplicationId,
-      ...counters,
+      name: this.name,
+      opts: this.opts,
+      repeatJobKey: this.repeatJobKey,
+      deduplicationId: this.deduplicationId,
+      progress: this.progress,
+      attemptsMade: this.attemptsMade,
+      attemptsStarted: this.attemptsStarted,
+      stalledCounter: this.stalledCounter,
+      timestamp: this.timestamp,
+      processedOn: this.processedOn,
+      finishedOn: this.finishedOn,
       ...(this.parent && { parent: this.parent, parentKey: this.parentKey }),
       data: JSON.stringify(this.data === undefined ? {} : this.data),
       failedReason: JSON.stringify(this.failedReason),
