@@ -331,9 +331,9 @@ export class ClearableQueue {
     this.#connection = connection;
   }
 
-  /** Deletes the ready and delayed jobs that match the options. Returns how many it deleted. */
+  /** Deletes the ready, delayed and parked jobs that match the options. Returns how many it deleted. */
   clear(queue: string, options: ClearOptions | undefined): Promise<number>;
-  /** Deletes the ready and delayed jobs, and returns how many. Tracked jobs become cancelled, except on a broker. */
+  /** Deletes the ready, delayed and parked jobs, and returns how many. Tracked jobs become cancelled, except on a broker. */
   clear(queue: string): Promise<number>;
   async clear(queue: string, options?: unknown, collection?: unknown): Promise<number> {
     parseArgument('clear(): queue', NAME, queue);

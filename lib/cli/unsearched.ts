@@ -19,17 +19,17 @@ const BLIND_SPOTS = {
   counts: (connection) => [
     'Jobs that are debounced, or that wait for another job of their chain or flow, are not counted.',
     ...brokerCounts(connection),
-    missingStore(connection, 'jobs between steps'),
+    missingStore(connection, 'parked jobs'),
   ],
   demand: (connection) => [
     'The total leaves out failed jobs, jobs that are not due yet, and jobs that a pause or a limit holds back. See `stats`.',
     ...brokerCounts(connection),
     inboxRows(connection, 'Postponed rows'),
-    missingStore(connection, 'due schedules, debounced jobs and jobs between steps'),
+    missingStore(connection, 'due schedules, debounced jobs and parked jobs'),
   ],
   waiting: (connection) => [
     'Running, failed and finished jobs were left out. Use `job search` to find them.',
-    missingStore(connection, 'debounced jobs and jobs between steps'),
+    missingStore(connection, 'debounced jobs and parked jobs'),
     inboxRows(connection),
   ],
   movable: (connection) => [
@@ -44,7 +44,7 @@ const BLIND_SPOTS = {
     backend.capabilities.failedJobs === 'scan' && ONLY_OLDEST,
   ],
   jobs: (connection) => [
-    missingStore(connection, 'finished jobs, debounced jobs and jobs between steps'),
+    missingStore(connection, 'finished jobs, debounced jobs and parked jobs'),
     inboxRows(connection),
   ],
   history: () => ['The history has only finished jobs with `track: true`, until their retention ends.'],

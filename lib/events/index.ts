@@ -67,7 +67,7 @@ export abstract class JobEvent {
 }
 
 /**
- * A worker reserved the job and is about to run it.
+ * A worker has fetched the job and is about to run it.
  *
  * @publicApi
  */
@@ -125,8 +125,8 @@ export class JobReleased extends JobEvent {
 }
 
 /**
- * The job went back to its queue without spending an attempt. `error` says why: the handler asked for it, the deployed
- * version cannot rebuild the job, or the worker is stopping.
+ * The job will run again without spending an attempt. `error` says why: the handler asked for it, the job is parked between
+ * its steps, the deployed version cannot rebuild the job, or the worker is stopping.
  *
  * @publicApi
  */

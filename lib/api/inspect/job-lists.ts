@@ -41,7 +41,7 @@ export const NOT_REBUILT = {
 };
 
 const STATE_STORE_DOWN =
-  'The errors and workers of queued jobs were not searched, because the state store is down.';
+  'The errors and workers of unfinished jobs were not searched, because the state store is down.';
 
 export const SAMPLE_SIZE = 50;
 
@@ -97,7 +97,7 @@ export class Lists {
     )
       return add('of all queues', this.#failed(backend, undefined));
     if (state === 'delayed' && parked !== false)
-      for (const queue of queues) add(`between steps in "${queue}"`, this.#parked(queue));
+      for (const queue of queues) add(`parked in "${queue}"`, this.#parked(queue));
     if (state === 'delayed' && parked) return;
     for (const queue of queues) add(`of "${queue}"`, this.#of(state, queue));
     const outbox = outboxOf(this.connection);

@@ -9,7 +9,7 @@ export const START_OUTCOMES: Readonly<Record<StartOutcome, string>> = {
   'timed-out': 'timed out',
   deferred: 'deferred',
   parked: 'parked',
-  postponed: 'postponed for a deploy',
+  postponed: 'postponed',
   cancelled: 'cancelled',
   shutdown: 'requeued by a shutdown',
   requeued: 'requeued',

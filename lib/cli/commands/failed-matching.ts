@@ -124,9 +124,9 @@ export async function changeMatching(
   if (total.matched === 0) explainEmpty(context, 'failed', { queues });
   assertForced(force || dryRun, formatJobs(total.matched, 'failed'));
   terminal.printJson({ connection: queue.name, dryRun, ...total });
-  const verb = action === 'retry' ? 'requeue' : 'delete';
+  const [verb, done] = action === 'retry' ? ['retry', 'retried'] : ['delete', 'deleted'];
   terminal.print(
-    dryRun ? `would ${verb} ${formatJobs(total.matched)}` : `${verb}d ${formatJobs(total.changed)}`,
+    dryRun ? `would ${verb} ${formatJobs(total.matched)}` : `${done} ${formatJobs(total.changed)}`,
   );
   if (total.duplicates > 0)
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);

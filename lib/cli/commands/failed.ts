@@ -176,14 +176,14 @@ function payloadOf({ job, body }: FailedJob): object {
 }
 
 const RETRY_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
-  retried: 'requeued',
+  retried: 'retried',
   missing: 'no such failed job',
-  duplicate: 'not requeued, because another job has its unique key',
+  duplicate: 'not retried, because another job has its unique key',
 };
 
 const retryCommand = command({
   name: 'failed retry',
-  summary: 'Requeues failed jobs and resets their attempts.',
+  summary: 'Retries failed jobs and resets their attempts.',
   details: [
     '--id and --all also retry the unfinished undos of cancelled and deleted jobs.',
     'A failed row of the inbox goes back to the inbox, and its job gets a new id.',
@@ -229,7 +229,7 @@ const retryCommand = command({
     const isComplete = await forEachQueue(queue, queues, context, retry, { owing });
     if (total.retried + total.duplicates === 0) explainEmpty(context, 'failed', { queues });
     terminal.printJson(total);
-    terminal.print(`requeued ${formatJobs(total.retried)}`);
+    terminal.print(`retried ${formatJobs(total.retried)}`);
     if (total.duplicates === 0) return isComplete ? 0 : 1;
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
     return 1;

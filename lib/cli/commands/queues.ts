@@ -85,7 +85,7 @@ async function pauseOrResume(
 
 export const clearCommand = command({
   name: 'clear',
-  summary: 'Deletes the ready and delayed jobs of queues, or of one of their groups.',
+  summary: 'Deletes the ready, delayed and parked jobs of queues, or of one of their groups.',
   details: ['Running jobs and failed jobs are kept. To delete failed jobs, use `failed flush`.'],
   options: {
     ...options,

@@ -118,7 +118,7 @@ async function unreadStore({ connection }: Queue): Promise<string[]> {
     await connection.parking?.queues();
     return [];
   } catch (error) {
-    return isNotSetUp(error) ? [] : [`Jobs between steps were not counted. ${errorText(error).message}`];
+    return isNotSetUp(error) ? [] : [`Parked jobs were not counted. ${errorText(error).message}`];
   }
 }
 

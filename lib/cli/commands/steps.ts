@@ -13,7 +13,7 @@ const QUEUE = { schema: NAME, flag: 'queue', takes: 'name', default: 'default' }
 
 const waitingCommand = command({
   name: 'job waiting',
-  summary: 'Lists the jobs that wait between their steps, with the longest wait first.',
+  summary: 'Lists the parked jobs, which wait between their steps, with the longest wait first.',
   options: {
     connection: CONNECTION,
     queue: { ...QUEUE, summary: 'The queue of the jobs.' },
@@ -33,7 +33,7 @@ const waitingCommand = command({
     const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
     terminal.printTable(
       [['id', 'name', 'since', 'why'], ...rows],
-      `no job waits between its steps in the queue "${queue}"`,
+      `no job is parked in the queue "${queue}"`,
     );
     if (!terminal.isJson) terminal.noteNextPage(page.cursor);
     return 0;
@@ -108,9 +108,9 @@ const owingCommand = command({
 });
 
 const UNDO_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
-  retried: 'undos requeued',
+  retried: 'undos retried',
   missing: 'no undo can be run now. `job show` lists the unfinished undos of the job.',
-  duplicate: 'undos not requeued, because another job has its unique key',
+  duplicate: 'undos not retried, because another job has its unique key',
 };
 
 const undoCommand = command({
@@ -199,7 +199,7 @@ export async function noteWaitingJobs(
   for (const queue of await find().catch(() => [])) {
     if (named?.includes(queue) === false) continue;
     terminal.note(
-      `Jobs of "${queue}" wait between their steps, and are not moved. Keep a worker for "${connection.name}" until ` +
+      `Jobs of "${queue}" are parked, and are not moved. Keep a worker for "${connection.name}" until ` +
         `\`job waiting --queue=${queue}\` lists none.`,
     );
   }

@@ -56,7 +56,7 @@ export class MoveTally {
     add('may run twice', this.mayRunTwice, 'that may be in both stores');
     for (const [reason, count] of Object.entries(this.stayed))
       add('not moved', count, SKIP_REASONS[reason as SkipReason]);
-    add('reserved', this.held, 'held by a worker or an interrupted move. Run the command again later.');
+    add('running', this.held, 'held by a worker or an interrupted move. Run the command again later.');
     add('left', this.left - this.skipped, 'at the source. Run the command again.');
     return lines.join('\n');
   }

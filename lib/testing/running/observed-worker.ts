@@ -55,9 +55,9 @@ interface DeliveredJob {
 }
 
 /**
- * The outcome of one delivery. `acked`: the handler returned. `released`: it threw, and the job will be retried. `failed`:
- * the job failed permanently. `deferred`: the job asked to run later without spending an attempt. `error` is what was
- * thrown. A job that was cancelled during its delivery is `failed` with `cancelled: true`, but is not kept as a failed job.
+ * The outcome of one delivery. `acked`: the job succeeded. `released`: it threw, and will be retried. `failed`: it failed
+ * permanently. `deferred`: it asked to run later, or is parked between its steps. `error` gives the reason. A job that was
+ * cancelled during its delivery is `failed` with `cancelled: true`, but is not kept as a failed job.
  *
  * @publicApi
  */

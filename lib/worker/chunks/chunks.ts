@@ -20,7 +20,7 @@ const SHUTDOWN_SHARE = 1 / 2;
 const ISOLATION_CHECK_MS = 10;
 
 const NO_SLOT = "The job's chunk waited too long for a slot.";
-const NEXT_TO_SUSPECT = 'The job was reserved with a redelivered job that may crash the worker.';
+const NEXT_TO_SUSPECT = 'The job was fetched with a redelivered job that may crash the worker.';
 
 interface Actions extends Pick<ChunkSettings, 'inOwnContext'> {
   /** Must add the delivery to the slots at once. Resolves when it has left them, and never rejects. */

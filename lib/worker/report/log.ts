@@ -11,7 +11,7 @@ const JOB_MESSAGES = {
   'job.failed': 'failed permanently',
   'job.deferred': 'was deferred',
   'job.given-back': 'was requeued without spending an attempt',
-  'job.parked': 'waits for its next step, and has freed its slot',
+  'job.parked': 'is parked, and has freed its slot',
   'job.step-threw': 'had an error in a step',
   'job.undo-failed': 'could not undo a step',
   'job.cancelled': 'was cancelled',
