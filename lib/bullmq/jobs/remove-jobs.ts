@@ -157,13 +157,10 @@ export async function releaseOriginal(
   // The record gets the job's native id as its version, so a read is rarely needed.
   const guess = nativeId && !deduplication.ttl ? { ...newView('', nativeId), value: { id } } : undefined;
   const key = digestOf(String(deduplication.id));
-  let isOwn = false;
-  await binding.originals.update(
+  const { facts: isOwn } = await binding.originals.decide(
     key,
-    (original) => {
-      isOwn = original?.id === id && !original.lockedUntil && !(hasFinished && original.until);
-      return isOwn ? null : undefined;
-    },
+    ({ value: original }) => original?.id === id && !original.lockedUntil && !(hasFinished && original.until),
+    (own) => (own ? null : undefined),
     guess,
   );
   if (isOwn && !hasFinished && !hasEnded(state) && deduplication.keepLastIfActive)

@@ -72,21 +72,21 @@ export class BatchProgress {
       (a, b) => Number(a.state === MEMBER.retried) - Number(b.state === MEMBER.retried),
     );
     const updateChunk = async (chunk: number) => {
-      let retried: number[] = [];
-      let parents: Dependent[] = [];
-      const updated = await this.#records.updateStates(id, before, chunk, (states) => {
+      const { facts, ...updated } = await this.#records.updateStates(id, before, chunk, (states) => {
         const pushing = [...states.indexesOf(MEMBER.released), ...states.indexesOf(MEMBER.retried)];
         const ofOthers = new Set(isRepair ? [] : pushing);
         const held = states.heldParents(graph);
         for (const { index, state, failure } of ordered)
           if (chunkOf(index) === chunk && !(failure && outdated.has(index))) states.report(index, state);
         states.advanceFlow(graph, before.state === 'cancelled');
-        parents = held.filter(({ index }) => states.get(index) === MEMBER.released);
-        // A repair leaves the retries of other journals to their holders.
-        retried = states.indexesOf(MEMBER.retried).filter((index) => own.has(index) && !ofOthers.has(index));
-        return states.indexesOf(MEMBER.released).filter((index) => !ofOthers.has(index));
+        return {
+          parents: held.filter(({ index }) => states.get(index) === MEMBER.released),
+          // A repair leaves the retries of other journals to their holders.
+          retried: states.indexesOf(MEMBER.retried).filter((index) => own.has(index) && !ofOthers.has(index)),
+          released: states.indexesOf(MEMBER.released).filter((index) => !ofOthers.has(index)),
+        };
       });
-      return { chunk, retried, parents, ...updated };
+      return { chunk, retried: facts.retried, parents: facts.parents, ...updated };
     };
     const startedAt = Date.now();
     const chunks = await Promise.all([...new Set([...own].map(chunkOf))].map(updateChunk));

@@ -37,7 +37,6 @@ import {
   MEMBER,
   type MemberState,
   MemberStates,
-  type Tally,
 } from './member-states.js';
 
 export const BATCH_PREFIX = timerPrefix('batch');
@@ -187,6 +186,8 @@ export class BatchRecords extends Records<BatchRecord> {
   /** Changes a batch unless it is unknown, and stores the state that follows. `due` has the callbacks that this made due. */
   async change(id: string, change: (batch: BatchRecord, now: number) => BatchRecord, known?: StateView) {
     let due: Callback[] = [];
+    // An attempt that finds the batch cancelled already leaves this as the attempt before it has set it. So if two callers
+    // cancel at once, both wake the parked members.
     let isCancelled = false;
     const view = await this.update(
       id,
@@ -294,34 +295,37 @@ export class BatchRecords extends Records<BatchRecord> {
   }
 
   /**
-   * Changes the states of one chunk. `change` returns the jobs that it releases, and is called again whenever another writer came
-   * first. Returns the counts, the states, and those of the jobs that must still be pushed.
+   * Changes the states of one chunk. `change` is called again whenever another writer came first, and may name the jobs that it
+   * releases. Returns the counts, the states, those of the jobs that must still be pushed, and the last result of `change`.
    */
-  async updateStates(
+  async updateStates<Facts extends { readonly released?: number[] } | void>(
     id: string,
     batch: BatchRecord,
     chunk: number,
-    change: (states: MemberStates) => number[] | void,
+    change: (states: MemberStates) => Facts,
   ) {
-    let tally!: Tally;
-    let released: number[] = [];
-    const { value } = await this.parts(id, 'states', batch).update(String(chunk), (stored) => {
-      const states = new MemberStates(chunk, stored ?? undefined);
-      released = change(states) ?? [];
-      const encoded = states.encode();
-      tally = encoded.tally;
-      if (!states.hasChanged) return undefined;
-      if (released.length === 0) return encoded.value;
-      states.markQueued(released, MEMBER.released);
-      return new WithEffects(encoded.value, {
-        completion: () => this.#storing(id, released, states.encode().value),
-      });
-    });
-    const after = new MemberStates(chunk, value ?? undefined);
+    const { facts: attempt, view } = await this.parts(id, 'states', batch).decide(
+      String(chunk),
+      ({ value }) => {
+        const states = new MemberStates(chunk, value ?? undefined);
+        const facts = change(states);
+        return { states, facts, released: facts?.released ?? [], encoded: states.encode() };
+      },
+      ({ states, released, encoded }) => {
+        if (!states.hasChanged) return undefined;
+        if (released.length === 0) return encoded.value;
+        states.markQueued(released, MEMBER.released);
+        return new WithEffects(encoded.value, {
+          completion: () => this.#storing(id, released, states.encode().value),
+        });
+      },
+    );
+    const after = new MemberStates(chunk, view.value ?? undefined);
     return {
-      tally,
+      tally: attempt.encoded.tally,
       states: after,
-      released: released.filter((index) => after.get(index) === MEMBER.released),
+      released: attempt.released.filter((index) => after.get(index) === MEMBER.released),
+      facts: attempt.facts,
     };
   }
 

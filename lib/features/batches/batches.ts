@@ -361,12 +361,13 @@ export class Batches implements Feature, BatchHooks {
     const [batchId = '', journal] = id.split(':');
     if (journal === undefined) return this.progress.handleDue(id, leased, report);
     // The new version keeps a holder that is only slow from deleting the journal before this repair has pushed its jobs.
-    let isTaken = false;
-    const takeOver = (reports: readonly MemberReport[] | null, { record }: StateView) => {
-      isTaken = record?.version === leased.record?.version;
-      return isTaken ? reports : undefined;
-    };
-    const { value: reports, record } = await this.records.journals.update(id, takeOver, leased);
+    const { facts: isTaken, view } = await this.records.journals.decide(
+      id,
+      ({ record }) => record?.version === leased.record?.version,
+      (taken, { value }) => (taken ? value : undefined),
+      leased,
+    );
+    const { value: reports, record } = view;
     if (!isTaken || reports === null || record === null) return;
     await this.#enqueue(batchId, {
       reports,

@@ -193,6 +193,16 @@ export function latestErrors(errors: readonly ErrorSample[]): ErrorSample[] {
   return [...latest.values()].sort((a, b) => b.at - a.at).slice(0, MAX_ERRORS);
 }
 
+/** Whether no worker has measured the depth in a minute since 1970, or has taken that on. */
+export function isUnsampled(stored: HourRecord | null, minute: number): boolean {
+  return stored?.sampled !== minute && stored?.minutes[minute % 60]?.depth === undefined;
+}
+
+/** A worker takes on measuring the depth in this minute. */
+export function sampled(stored: HourRecord | null, minute: number): HourRecord {
+  return { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute };
+}
+
 /** Adds the tallies of one queue to an hour, unless it has them. It changes `stored`, which is parsed anew for each call. */
 export function mergedHour(stored: HourRecord | null, hour: number, all: readonly Unmerged[]): HourRecord {
   const { minutes = {} } = stored ?? {};

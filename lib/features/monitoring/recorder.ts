@@ -21,6 +21,7 @@ import {
   hourOf,
   type HourRecord,
   type InterruptedRun,
+  isUnsampled,
   type JobTotals,
   latestErrors,
   mergedHour,
@@ -29,6 +30,7 @@ import {
   observe,
   type OutcomeCounts,
   type RecentRecord,
+  sampled,
   SLICE_MS,
   type Tally,
   totalsOf,
@@ -205,13 +207,11 @@ export class Recorder {
 
   /** Counting a long queue is slow on SQL, so its turn is taken first. Otherwise a whole fleet would count it at once. */
   async #takesTurn(queue: string, minute: number, marksTurn: boolean): Promise<boolean> {
-    let isFree = false;
-    await this.records.hours.update(hourIdOf(queue, Math.floor(minute / 60)), (stored) => {
-      isFree = stored?.sampled !== minute && stored?.minutes[minute % 60]?.depth === undefined;
-      return isFree && marksTurn
-        ? { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute }
-        : undefined;
-    });
+    const { facts: isFree } = await this.records.hours.decide(
+      hourIdOf(queue, Math.floor(minute / 60)),
+      ({ value }) => isUnsampled(value, minute),
+      (free, { value }) => (free && marksTurn ? sampled(value, minute) : undefined),
+    );
     return isFree;
   }
 

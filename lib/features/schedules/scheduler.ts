@@ -7,6 +7,7 @@ import {
 import { sleep } from '../../internal/time.js';
 import type { ClearScope, Feature, QueueConnection } from '../../queue/index.js';
 import {
+  type Awaitable,
   CLOCK_TOLERANCE_MS,
   type RecordChange,
   Records,
@@ -185,14 +186,33 @@ export class Scheduler implements WorkerFeature {
   }
 
   /** Like `Records.update()`. It also repairs a schedule that was written while the store's clock was ahead. */
-  update(name: string, change: RecordChange<ScheduleState>, known?: StateView): Promise<ScheduleView> {
-    const repairing: RecordChange<ScheduleState> = async (stored, view) => {
-      const value = stored && withTimesUpTo(view.now, stored);
-      const next = await change(value, { ...view, value });
-      if (next && !isReplaceable(view)) throw new UnreadableRecord(this.records.kind, name);
-      return next ?? (value === stored ? undefined : value);
+  async update(name: string, change: RecordChange<ScheduleState>, known?: StateView): Promise<ScheduleView> {
+    return (
+      await this.#decide(
+        name,
+        (view) => change(view.value, view),
+        (next) => next,
+        known,
+      )
+    ).view;
+  }
+
+  /** Like `update()`, with the arguments and the result of `Records.decide()`. */
+  async #decide<Facts>(
+    name: string,
+    gather: (view: ScheduleView) => Awaitable<Facts>,
+    change: (facts: Facts, view: ScheduleView) => Awaited<ReturnType<RecordChange<ScheduleState>>>,
+    known?: StateView,
+  ): Promise<{ facts: Facts; view: ScheduleView }> {
+    const attempt = async (stored: ScheduleView) => {
+      const repaired = { ...stored, value: stored.value && withTimesUpTo(stored.now, stored.value) };
+      const facts = await gather(repaired);
+      const next = change(facts, repaired);
+      if (next && !isReplaceable(stored)) throw new UnreadableRecord(this.records.kind, name);
+      return { facts, next: next ?? (repaired.value === stored.value ? undefined : repaired.value) };
     };
-    return this.records.update(name, repairing, known);
+    const { facts: counted, view } = await this.records.decide(name, attempt, ({ next }) => next, known);
+    return { facts: counted.facts, view };
   }
 
   /** Like `update()`, for a change that stores a plan. It warns if that replaces the schedule of another application. */
@@ -224,17 +244,17 @@ export class Scheduler implements WorkerFeature {
   ): Promise<void> {
     const tracker = this.#connection.feature(Tracker);
     for (let waitedMs = 0; ; waitedMs += PENDING_POLL_MS) {
-      let [isBusy, isChanged] = [false, false];
-      const view = await this.update(name, async (state, { now }) => {
-        isBusy = Boolean(state?.pending.length) && waitedMs < TIMER_LEASE_MS;
-        const next = isBusy ? undefined : await change(state, now);
-        isChanged = next !== undefined;
+      const gather = async ({ value: state, now }: ScheduleView) => {
+        const isBusy = Boolean(state?.pending.length) && waitedMs < TIMER_LEASE_MS;
+        return { isBusy, next: isBusy ? undefined : await change(state, now) };
+      };
+      const { facts, view } = await this.#decide(name, gather, ({ next }, { value: state, now }) => {
         if (!next?.pending.length || state?.pending.length) return next;
         const completion = () => tracker.storing(next.pending, allPushed(next, now).state, true);
         return new WithEffects(next, { completion });
       });
-      if (isChanged) await this.#push(name, view, () => undefined);
-      if (!isBusy) return;
+      if (facts.next !== undefined) await this.#push(name, view, () => undefined);
+      if (!facts.isBusy) return;
       await sleep(PENDING_POLL_MS);
     }
   }
@@ -338,17 +358,18 @@ export class Scheduler implements WorkerFeature {
     report: Report,
     decide: (state: ScheduleState, now: number) => Promise<Transition | undefined> | Transition | undefined,
   ): Promise<ScheduleView & { readonly isApplied: boolean }> {
-    let transition: Transition | undefined;
-    const change: RecordChange<ScheduleState> = async (_, current) => {
+    const gather = (current: ScheduleView) => {
       const state = stateIn(current);
-      transition = state === null ? undefined : await decide(state, current.now);
-      if (!transition?.state.pending.length || state?.pending.length) return transition?.state;
-      const { state: next } = transition;
+      return state === null ? undefined : decide(state, current.now);
+    };
+    const change = (decided: Transition | undefined, current: ScheduleView) => {
+      const next = decided?.state;
+      if (!next?.pending.length || stateIn(current)?.pending.length) return next;
       const completion = () =>
         this.#connection.feature(Tracker).storing(next.pending, allPushed(next, current.now).state);
       return new WithEffects(next, { completion });
     };
-    const view = await this.update(name, change, known);
+    const { facts: transition, view } = await this.#decide(name, gather, change, known);
     const stored = view.value?.pending.length === 0 ? transition?.state : undefined;
     for (const { queue, body } of stored?.pending ?? [])
       this.#connection.telemetry

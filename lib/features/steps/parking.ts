@@ -162,22 +162,36 @@ export class Parking {
 
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
   async change(id: string, change: RunChange, known?: RunView, report?: Report): Promise<RunView> {
-    const decision = async (seen: RunView) => {
-      const next = await change(seen);
+    return (await this.decide(id, change, (next) => next, known, report)).view;
+  }
+
+  /** Like `change()`, with the arguments and the result of `Records.decide()`. */
+  async decide<Facts>(
+    id: string,
+    gather: (view: RunView) => Awaitable<Facts>,
+    change: (facts: Facts, view: RunView) => Awaited<ReturnType<RunChange>>,
+    known?: RunView,
+    report?: Report,
+  ): Promise<{ facts: Facts; view: RunView }> {
+    const attempt = async (seen: RunView) => {
+      const facts = await gather(seen);
+      const next = change(facts, seen);
       const isWoken = next?.state === 'waking' && next.wake !== seen.value?.wake;
-      return { next, wake: isWoken ? next.wake : undefined };
+      return { facts, next, wake: isWoken ? next.wake : undefined };
     };
-    const { facts, view } = await this.records.decide(
+    const { facts: counted, view } = await this.records.decide(
       id,
-      decision,
+      attempt,
       ({ next, wake }, { now }) => (next?.job && wake ? this.#withMessage(next, next.job, now) : next),
       known,
     );
+    const { facts, wake } = counted;
     const job = view.value?.job;
-    if (facts.wake === undefined || job === undefined) return view;
-    if (stageOfRun(view.value) === 'waking') return this.#push(job, facts.wake, view, report);
+    if (wake === undefined || job === undefined) return { facts, view };
+    if (stageOfRun(view.value) === 'waking')
+      return { facts, view: await this.#push(job, wake, view, report) };
     report?.({ event: 'timer.fired', id });
-    return view;
+    return { facts, view };
   }
 
   /** Notes that a message has arrived, so that it is not pushed again. Returns null if the message is outdated. */

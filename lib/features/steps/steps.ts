@@ -102,12 +102,9 @@ export class Steps implements Feature, StepHooks {
     const hash = key === undefined ? undefined : hashUniqueKey(key).slice(0, 20);
     const elsewhere = await this.#elsewhere(id, status);
     const data = this.#encrypted(name, plain, status, elsewhere !== undefined);
-    // The record after the change cannot tell this, because the signal itself may have let the job end by then.
-    let hadEnded = false;
-    const add = (seen: RunView): Run | undefined => {
-      const { now } = seen;
-      const run = runIn(seen, now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
-      hadEnded = stageOfRun(run) === 'ended';
+    const runOfJob = (seen: RunView) =>
+      runIn(seen, seen.now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
+    const add = (run: Run, { now }: RunView): Run | undefined => {
       if (!acceptsSignal(run, hash)) return undefined;
       if (run.signals.length >= MAX_SIGNALS) {
         throw new InvalidQueueArgumentException(
@@ -119,13 +116,13 @@ export class Steps implements Feature, StepHooks {
       const canPush = elsewhere === undefined;
       return signalled(run, { id: randomText(9, 'base64url'), name, at: now, data }, hash, canPush);
     };
-    const adding = elsewhere
-      ? this.#runsOf(elsewhere).update(id, (_, seen) => add(seen))
-      : this.parking.change(id, add, view);
-    const added = await adding;
+    const { facts: before, view: added } = await (elsewhere
+      ? this.#runsOf(elsewhere).decide(id, runOfJob, add)
+      : this.parking.decide(id, runOfJob, add, view));
     // The signal is stored, and a record that stays behind expires.
     await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => undefined);
-    return !hadEnded;
+    // The record after the change cannot tell this, because the signal itself may have let the job end by then.
+    return stageOfRun(before) !== 'ended';
   }
 
   #signalData(given: unknown): StoredResult {
