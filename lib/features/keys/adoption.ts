@@ -10,6 +10,7 @@ import {
   compareOrders,
   hasNext,
   keepingSent,
+  keyPlacesOf,
   type KeyRecord,
   type KeyView,
   knowsJob,
@@ -168,7 +169,7 @@ function isUnstarted(status: JobRecord | null): boolean {
 function isFirstRun(connection: QueueConnection, job: QueuedJob, status: JobRecord | null): boolean {
   const { header, body } = job;
   const storedSerial = isPlacedMessage(connection, job) ? PLACED_SERIAL : 0;
-  const mayBeWakeUp = body.steps !== undefined && header.uniqueKey === null;
+  const mayBeWakeUp = body.steps !== undefined && !keyPlacesOf(job).isInBackend;
   return (
     status?.state === 'running' && status.attempts <= 1 && header.serial <= storedSerial + 1 && !mayBeWakeUp
   );

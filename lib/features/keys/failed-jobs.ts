@@ -8,7 +8,7 @@ import {
 import { inParts, jobIn } from '../../queue/index.js';
 import { ignoreUnreadable } from '../../state/index.js';
 import { type FailedJobChanges, findOnceSettled, isActive } from '../tracking/index.js';
-import { keyRecordIdOf, retried, retryWithdrawn } from './key-record.js';
+import { keyPlacesOf, keyRecordIdOf, retried, retryWithdrawn } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
 import { type Contenders, ownerOf } from './ownership.js';
 
@@ -35,24 +35,25 @@ export async function takeKey(
   taken.add(key);
   // If the store cannot tell, the backend decides about its own keys, and a worker asks again.
   return takeIfFree(parts, key, job).catch((error: unknown) =>
-    job.body.key === undefined ? NOTHING_TO_RELEASE : Promise.reject(error),
+    keyPlacesOf(job).isInRecord ? Promise.reject(error) : NOTHING_TO_RELEASE,
   );
 }
 
 async function takeIfFree(
   { nextJobs, holders, intents }: KeyParts,
   key: string,
-  { id, body }: QueuedJob,
+  job: QueuedJob,
 ): Promise<Release | null> {
-  const needsRecord = body.key !== undefined;
+  const { id, body } = job;
+  const { isInRecord } = keyPlacesOf(job);
   const { facts, view } = await nextJobs.records.decide(
     key,
     async ({ value }) => ({ before: value, isFree: isFreeFor(id, await holders.contenders(key, value)) }),
-    ({ isFree }, { value, now }) => (isFree && needsRecord ? retried(value, body, now) : undefined),
+    ({ isFree }, { value, now }) => (isFree && isInRecord ? retried(value, body, now) : undefined),
     await intents.readKey(key),
   );
   if (!facts.isFree) return null;
-  if (!needsRecord) return NOTHING_TO_RELEASE;
+  if (!isInRecord) return NOTHING_TO_RELEASE;
   const change = { before: facts.before, after: view.value };
   const withdraw = () => nextJobs.records.update(key, (state) => retryWithdrawn(state, id, change));
   const release = async (): Promise<void> => {

@@ -142,6 +142,14 @@ export function keyRecordIdOf({ queue, header, body }: NewJob | QueuedJob): stri
   return hash == null ? null : keyRecordId(queue, hash);
 }
 
+/**
+ * Where the key of a keyed job is, as its message shows. The first message of a job with steps has the key in both places.
+ * A placed job, a job on a broker and a later message of a job with steps have it only in the key's record.
+ */
+export function keyPlacesOf({ header, body }: Pick<QueuedJob, 'header' | 'body'>) {
+  return { isInBackend: header.uniqueKey !== null, isInRecord: body.key !== undefined };
+}
+
 export function jobIdOf(next: Pick<NextJob, 'template'> | null | undefined): string | undefined {
   return next?.template.body.id;
 }
@@ -480,8 +488,9 @@ export function arrived(
 ): KeyRecord | undefined {
   const before = stored ?? UNUSED_KEY;
   const state = hasNext(before, id) && !isPlacedNext(before, id) ? handedOver(before) : before;
-  const noted = !isSuperseded && arrivesAsLast(state, body) ? withLast(state, body) : state;
-  if (body.key === undefined) return noted === before ? undefined : noted;
+  const { isInRecord } = keyPlacesOf({ header, body });
+  const noted = !isSuperseded && arrivesAsLast(state, body.id, isInRecord) ? withLast(state, body) : state;
+  if (!isInRecord) return noted === before ? undefined : noted;
   const stepsSeconds = body.steps?.deadlineSeconds;
   const own = sentJobOf(state, id);
   if (own === undefined) return { ...noted, sent: [{ id, dueAt: now, stepsSeconds }, ...state.sent] };
@@ -490,9 +499,9 @@ export function arrived(
   return withSentAs(state, { ...own, stepsSeconds });
 }
 
-function arrivesAsLast({ next, sent, last }: KeyRecord, body: JobBody): boolean {
-  const isLastAlready = last?.id === body.id && last.end === undefined;
-  const mayHaveLaterJob = next !== null || (sent.length > 0 && body.key !== undefined);
+function arrivesAsLast({ next, sent, last }: KeyRecord, id: string, isKeyInRecord: boolean): boolean {
+  const isLastAlready = last?.id === id && last.end === undefined;
+  const mayHaveLaterJob = next !== null || (sent.length > 0 && isKeyInRecord);
   return !isLastAlready && !mayHaveLaterJob;
 }
 

@@ -25,6 +25,7 @@ import {
   hasNext,
   jobIdOf,
   keyGroupOf,
+  keyPlacesOf,
   type KeyRecord,
   keyRecordIdOf,
   type KeyView,
@@ -84,7 +85,7 @@ export class KeyRuns implements Feature {
     if (!isTracked && repeatsJob(action)) return this.#afterRelease(delivery, key).catch(logged);
     if (!isTracked && !nextJobs.blocked.has(key)) return undefined;
     // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
-    const known = (ack || job.header.uniqueKey === null) && ENDED.get(delivery);
+    const known = (ack || !keyPlacesOf(job).isInBackend) && ENDED.get(delivery);
     const advance = async () =>
       void (await nextJobs.advance(key, known || (await nextJobs.records.read(key))));
     return advance().catch(logged);
@@ -98,7 +99,7 @@ export class KeyRuns implements Feature {
     // A job that ends without running is its key's last job too.
     const known =
       RECORD.get(delivery) ??
-      (job.body.key === undefined ? await this.#arrive(job, key, await intents.readKey(key)) : undefined);
+      (keyPlacesOf(job).isInRecord ? undefined : await this.#arrive(job, key, await intents.readKey(key)));
     const end = { state, keepSeconds: tracker.records.retentionOf(job) };
     ENDED.set(
       delivery,
@@ -189,7 +190,7 @@ export class KeyRuns implements Feature {
       (await this.#ifReplaced(job, key, view)) ??
       (await this.#ifPostponed(job, sent, view.now)) ??
       // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
-      (await this.#ifHeldInRecord(job, sent, { waitsForParked: job.header.uniqueKey !== null })) ??
+      (await this.#ifHeldInRecord(job, sent, { waitsForParked: keyPlacesOf(job).isInBackend })) ??
       (await this.#ifDuplicate(job, key, view.value)) ??
       this.#ifHeldInBackend(job, key)
     );
@@ -234,7 +235,7 @@ export class KeyRuns implements Feature {
    */
   async #ifDuplicate(job: QueuedJob, key: string, state: KeyRecord): Promise<Verdict | undefined> {
     const { connection, holders, nextJobs } = this.#parts;
-    if (connection.isOwnStateStore || job.header.uniqueKey === null || needsStateStore(job.body))
+    if (connection.isOwnStateStore || !keyPlacesOf(job).isInBackend || needsStateStore(job.body))
       return undefined;
     const owner = await holders.ownerBefore(state, Number(job.pushedAt));
     // A relay that repeats a push can leave the same job in the record and in the queue.
@@ -248,7 +249,7 @@ export class KeyRuns implements Feature {
 
   /** A placed job and a retry of a job with steps do not take the key in the backend, so they can tie with a push. */
   async #ifHeldInBackend(job: QueuedJob, key: string): Promise<Verdict | undefined> {
-    const isRetryWithoutKey = job.header.uniqueKey === null && hasMovedBefore(job.header);
+    const isRetryWithoutKey = !keyPlacesOf(job).isInBackend && hasMovedBefore(job.header);
     if (!isRetryWithoutKey && !isPlacedMessage(this.#parts.connection, job)) return undefined;
     const queued = await this.#parts.holders.inBackend(key);
     return queued?.stored?.state === 'reserved' && queued.id !== job.id

@@ -44,6 +44,7 @@ import {
   heldForLater,
   holderEnded,
   keyGroupOf,
+  keyPlacesOf,
   type KeyRecord,
   keyRecordId,
   keyRecordIdOf,
@@ -206,7 +207,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
     const key = keyRecordIdOf(job);
     if (key === null || job.body.track === undefined || !connection.hasStateStore) return undefined;
     // A job that fails without a delivery was rejected, so it never had its key.
-    const isHolder = job.body.key === undefined && (end.state !== 'failed' || job.handle !== null);
+    const isHolder = !keyPlacesOf(job).isInRecord && (end.state !== 'failed' || job.handle !== null);
     const lastEnd = { state: end.state, keepSeconds: tracker.records.retentionOf(job) };
     if (!isHolder) return nextJobs.noteEnd(key, job.id, lastEnd);
     return nextJobs.records.decide(

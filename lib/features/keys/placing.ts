@@ -2,6 +2,7 @@
 // it by then. So there its push places it: the job is stored at once without the backend's key, and gets the key in the record.
 import { encodeEnvelope, type JobBody, limitsOf, type NewJob, type QueuedJob } from '../../contract/index.js';
 import { keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
+import { keyPlacesOf } from './key-record.js';
 
 /** A job with a delay has no order. */
 export function needsPlace(
@@ -24,6 +25,6 @@ export function placedMessageOf(job: NewJob): NewJob {
 }
 
 /** Whether the message of a keyed job was placed. */
-export function isPlacedMessage({ backend }: QueueConnection, { header, body }: QueuedJob): boolean {
-  return header.uniqueKey === null && body.steps === undefined && !keepsKeysInStateStore(backend);
+export function isPlacedMessage({ backend }: QueueConnection, job: QueuedJob): boolean {
+  return !keyPlacesOf(job).isInBackend && job.body.steps === undefined && !keepsKeysInStateStore(backend);
 }
