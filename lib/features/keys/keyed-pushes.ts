@@ -66,6 +66,37 @@ const BACKOFF = { firstMs: 2, longestMs: 100, jitter: true };
 const APPLIED: KeyOutcome = { status: 'applied' };
 const DUPLICATE: KeyOutcome = { status: 'duplicate' };
 
+/** How one try of a push goes about its work. The more tries have met a conflict, the more it does to avoid the next one. */
+interface Tactics {
+  /** A push with a rule saves its reads by guessing that its keys are new. */
+  readonly mayGuess: boolean;
+  /** A push with a rule also reads the records of its offered jobs. Duplicates would otherwise take its holds one after another. */
+  readonly asksForOffered: boolean;
+  /**
+   * The commit checks the record of every key. While workers drain the keys of a large call, one of those records has always just
+   * changed. So later tries check only the records of keys that had a holder just before. No push can be about to wait behind the
+   * holder of any other key.
+   */
+  readonly checksEveryRecord: boolean;
+  /** How far the backoff before this try has grown. It is 0 if the try begins at once. */
+  readonly backoffLevel: number;
+  /** One conflict fails a whole commit. So each job with the hold of a rule gets its own, and the call cannot starve. */
+  readonly commitsAlone: boolean;
+  /** The push fails instead of trying if its time is up. */
+  readonly mayGiveUp: boolean;
+}
+
+function tacticsOf(earlierTries: number): Tactics {
+  return {
+    mayGuess: earlierTries === 0,
+    asksForOffered: earlierTries > 0,
+    checksEveryRecord: earlierTries <= 1,
+    backoffLevel: Math.max(earlierTries - 1, 0),
+    commitsAlone: earlierTries > 2,
+    mayGiveUp: earlierTries > 3,
+  };
+}
+
 /** One call that has a unique key. Each try reads, decides and commits, and leaves the entries that met a conflict to the next. */
 export class KeyedPush {
   readonly #parts: KeyParts;
@@ -74,7 +105,8 @@ export class KeyedPush {
   readonly #transaction: KeyTransaction | null;
   /** In a transaction, SQL combines the lookups that pass the same object. */
   readonly #findOptions: Record<'drop' | 'join', FindOptions>;
-  #tries = 0;
+  /** Those of the try that is in flight. */
+  #tactics = tacticsOf(0);
 
   constructor(parts: KeyParts, options: CommitOptions = {}, rule?: KeyRule) {
     this.#parts = parts;
@@ -93,9 +125,11 @@ export class KeyedPush {
     const error = problemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
     const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
-    for (let open = entries.filter(({ duplicateOf }) => !duplicateOf); open.length > 0; this.#tries += 1) {
+    let open = entries.filter(({ duplicateOf }) => !duplicateOf);
+    for (let tries = 0; open.length > 0; tries += 1) {
+      this.#tactics = tacticsOf(tries);
       try {
-        if (this.#tries > 1) await this.#pause(until);
+        if (this.#tactics.backoffLevel > 0) await this.#pause(until);
         await this.#try(open);
       } catch (cause) {
         for (const entry of open) entry.outcome ??= failedWrite(cause);
@@ -106,7 +140,8 @@ export class KeyedPush {
   }
 
   #pause(until: number): Promise<unknown> {
-    if (this.#tries <= 3 || performance.now() < until) return sleep(backoffMs(this.#tries - 1, BACKOFF));
+    const { mayGiveUp, backoffLevel } = this.#tactics;
+    if (!mayGiveUp || performance.now() < until) return sleep(backoffMs(backoffLevel, BACKOFF));
     throw new ServerRefused(
       'The job that has the unique key is ending, or could not be found. Nothing was stored. Push the job again.',
     );
@@ -117,15 +152,11 @@ export class KeyedPush {
   }
 
   get #mayGuess(): boolean {
-    return this.#tries === 0 && this.#rule !== undefined && !this.#isInTransaction;
+    return this.#tactics.mayGuess && this.#rule !== undefined && !this.#isInTransaction;
   }
 
-  /**
-   * While workers drain the keys of a large call, one of their records has always just changed. So from the third try on, it checks
-   * only the records of keys that had a holder just before. No push can be about to wait behind the holder of any other key.
-   */
   get #checksEveryRecord(): boolean {
-    return this.#tries <= 1 || this.#isInTransaction;
+    return this.#tactics.checksEveryRecord || this.#isInTransaction;
   }
 
   async #try(entries: readonly KeyedEntry[]): Promise<void> {
@@ -141,8 +172,8 @@ export class KeyedPush {
     const repeats = repeatsAmong(isDecidedHere ? entries : []);
     const firsts = direct.filter((entry) => !repeats.has(entry));
 
-    // Duplicates would otherwise take the holds of their rule one after another.
-    const contested = this.#rule && this.#tries > 0 ? entries.filter(({ isOffered }) => isOffered) : [];
+    const contested =
+      this.#rule && this.#tactics.asksForOffered ? entries.filter(({ isOffered }) => isOffered) : [];
     if ((isDecidedHere || this.#rule) && connection.hasStateStore)
       await this.#askRecords([...firsts, ...contested].filter(asksForKey));
     if (this.#rule) await this.#askRule(this.#rule, entries.filter(isReady));
@@ -271,10 +302,14 @@ export class KeyedPush {
     );
   }
 
-  /** One conflict fails a whole commit. After several, each job with the hold of a rule gets its own, so that the call cannot starve. */
+  /** Divides the entries among the commits of this try. */
   #commitsOf(entries: readonly KeyedEntry[]): (readonly KeyedEntry[])[] {
     const isAlone = ({ conditions, isPlaced }: KeyedEntry) =>
-      this.#rule && this.#tries > 2 && !isPlaced && conditions?.holds.length && !this.#isInTransaction;
+      this.#rule &&
+      this.#tactics.commitsAlone &&
+      !isPlaced &&
+      conditions?.holds.length &&
+      !this.#isInTransaction;
     const others = entries.filter((entry) => !isAlone(entry));
     return [...entries.filter(isAlone).map((entry) => [entry]), ...(others.length > 0 ? [others] : [])];
   }
