@@ -4,7 +4,7 @@ import { Batches, placeOf } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
 import {
   type Cancellation,
-  cancelled,
+  cancelStatus,
   cancelTracked,
   claimLeftMs,
   removeReserved,
@@ -105,10 +105,10 @@ async function removeStalled(
 
 /** A job that a broker does not show as failed may be on its way back to its queue. Only its status can stop it there. */
 async function cancelFailed({ statuses }: QueueBinding, nativeId: string): Promise<boolean> {
-  const { value } = await statuses.update(nativeId, (record, view) =>
-    record?.state === 'failed' ? cancelled(record, view, Date.now()) : undefined,
-  );
-  return value?.state === 'cancelled';
+  const { view } = await cancelStatus(statuses, nativeId, {
+    select: ({ value }) => ({ status: value?.state === 'failed' ? value : null }),
+  });
+  return view.value?.state === 'cancelled';
 }
 
 /** Returns whether it has deleted the status. Does nothing if that shows that the job has moved on from `state`. */

@@ -19,8 +19,7 @@ import {
 import { POLL_MS, type RecordWatcher } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
-  cancelled,
-  cancelledWithBatch,
+  cancelStatus,
   claimOf,
   failAgain,
   failedAgain,
@@ -301,9 +300,11 @@ class Admission implements Feature {
   /** A member with steps is cancelled through its status, so that it still runs its undos. */
   async #cancelSteps({ id, body, queue }: QueuedJob): Promise<Verdict | undefined> {
     try {
-      await this.#connection.feature(Tracker).records.update(id, (stored, view) => {
-        const record = stored ?? waitingRecord(body, queue);
-        return isFinished(record.state) ? undefined : cancelled(record, view, Date.now());
+      await cancelStatus(this.#connection.feature(Tracker).records, id, {
+        select({ value }) {
+          const status = value ?? waitingRecord(body, queue);
+          return { status: isFinished(status.state) ? null : status };
+        },
       });
       return undefined;
     } catch (error) {
@@ -318,9 +319,10 @@ class Admission implements Feature {
       await this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
         await records.cancelLaterLinks(job.body);
         if (job.body.track === undefined) return;
-        await records.update(job.id, (stored, view) =>
-          cancelledWithBatch(stored ?? waitingRecord(job.body, job.queue), view, job.body, Date.now()),
-        );
+        await cancelStatus(records, job.id, {
+          select: ({ value }) => ({ status: value ?? waitingRecord(job.body, job.queue) }),
+          cause: { type: 'batch-cancelled', body: job.body },
+        });
       });
       return { action: 'discard', error: cancellationOf(job) };
     } catch (error) {

@@ -17,13 +17,13 @@ import { newView } from '../../state/index.js';
 import { expiryOf } from '../../worker/index.js';
 import { Batches } from '../batches/index.js';
 import {
+  cancellingCommitOf,
   cancelUnlessRunning,
   claimLeftMs,
   hasBegunSteps,
   isActive,
   isUndoing,
   type JobRecord,
-  removedFromQueue,
   replaced,
   stateIn,
   type StatusView,
@@ -217,10 +217,7 @@ export class Holders {
     const needsWarning = body.class !== laterClass;
     if (hasOtherRecords || needsWarning) return undefined;
     if (body.track === undefined) return { writes: [], remove: { id, queue } };
-    const view = await this.#guessOrReadStatus(job);
-    if (view.value?.state !== 'waiting' || hasBegunSteps(view.value)) return undefined;
-    const status = removedFromQueue(view.value, body, Date.now());
-    return { writes: [this.#tracker.records.replacementOf(id, view, status)], remove: { id, queue } };
+    return cancellingCommitOf(this.#tracker.records, { id, queue, body }, await this.#guessOrReadStatus(job));
   }
 
   /** A job that was never delivered usually has its first status. A commit checks that guess. */

@@ -3,7 +3,7 @@
 import { canBrowse } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { newJobOf } from '../../state/index.js';
-import { cancelled, removeCancelled, type Tracker } from '../tracking/index.js';
+import { cancelStatus, removeCancelled, type Tracker } from '../tracking/index.js';
 import { aheadOf, type Firing, newestPlan, type ScheduleState, withFiring } from './schedule-record.js';
 
 const DROP_WAITS_MS = [10, 50, 200, 1_000];
@@ -43,12 +43,13 @@ export async function withdrawLatest(tracker: Tracker, state: ScheduleState): Pr
   const job = latestOf(state);
   if (job === undefined) return state;
   const pending = state.pending.find(({ body }) => body.id === job.id);
-  const { value } = await tracker.records.update(job.id, (stored, view) => {
-    const record = stored ?? (pending && tracker.recordOf(newJobOf(pending)));
-    return record?.state === 'waiting' && record.startedAt === undefined
-      ? cancelled(record, view, Date.now())
-      : undefined;
+  const { view } = await cancelStatus(tracker.records, job.id, {
+    select({ value: stored }) {
+      const status = stored ?? (pending && tracker.recordOf(newJobOf(pending)));
+      return { status: status?.state === 'waiting' && status.startedAt === undefined ? status : null };
+    },
   });
+  const { value } = view;
   if (value?.state !== 'cancelled' || value.startedAt !== undefined) return state;
   if (value.isQueued) await removeCancelled(tracker, job.id, value, 'all');
   // If a worker has just reserved the job, its unique key is taken until that worker drops it.

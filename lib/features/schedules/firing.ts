@@ -14,7 +14,7 @@ import { Keys } from '../keys/index.js';
 import { keyRecordIdOf } from '../keys/key-record.js';
 import { Steps } from '../steps/index.js';
 import {
-  cancelled,
+  cancelStatus,
   claimLeftMs,
   hasBegunSteps,
   isActive,
@@ -147,11 +147,9 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
     const hasMoved = isLeftBehind(state, view.value, view.now);
     if (claimLeftMs(view) > 0 || !(hasMoved || (await isDeleted(connection, id, view.value)))) return id;
-    const after = await tracker.records.update(id, (record, found) =>
-      record && found.record?.version === view.record?.version
-        ? cancelled(record, found, Date.now())
-        : undefined,
-    );
+    const { view: after } = await cancelStatus(tracker.records, id, {
+      select: ({ value, record }) => ({ status: record?.version === view.record?.version ? value : null }),
+    });
     if (isActive(after)) return id;
     if (!after.value?.isQueued) continue;
     await removeCancelled(tracker, id, after.value, 'newest');

@@ -5,7 +5,7 @@ import type { Keyring } from '../../encryption/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
 import {
-  cancelledInRun,
+  cancelStatus,
   type Claim,
   isFinished,
   type JobRecord,
@@ -44,11 +44,10 @@ export async function admitChild(
     return { action: 'fail', cause: 'fatal', error };
   }
   await steps.beforeCancel(id, claim.view.value as JobRecord);
-  await steps.tracker.records.update(id, (record, view) =>
-    record?.state === 'running' && claim.owns(record)
-      ? cancelledInRun(view, record, last?.isRetired ? undefined : true, Date.now())
-      : undefined,
-  );
+  await cancelStatus(steps.tracker.records, id, {
+    select: ({ value }) => ({ status: value?.state === 'running' && claim.owns(value) ? value : null }),
+    cause: { type: 'parent-stopped', isSuspended: last?.isRetired ? undefined : true },
+  });
   return { action: 'requeue', error: new Error('Its parent has stopped.'), delaySeconds: 0 };
 }
 

@@ -6,8 +6,7 @@ import type { ClearScope, Feature } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
-  cancelled,
-  cancelledByPurge,
+  cancelStatus,
   claimLeftMs,
   hasBegunSteps,
   isFinished,
@@ -85,10 +84,10 @@ export class StepsClearing implements Feature, PurgeHooks {
       const status = await this.#tracker.records.read(id);
       if (!status.value || !isCleared(run, status, scope)) return;
       await this.#tracker.steps.beforeCancel(id, status.value);
-      const { written } = await this.#tracker.records.tryUpdate(id, (record, view) =>
-        record && isCleared(run, view, scope) ? cancelled(record, view, Date.now()) : undefined,
-      );
-      if (written && run.state === 'parked') count += 1;
+      const { isWritten } = await cancelStatus(this.#tracker.records, id, {
+        select: (view) => ({ status: isCleared(run, view, scope) ? view.value : null }),
+      });
+      if (isWritten && run.state === 'parked') count += 1;
     });
     return count;
   }
@@ -171,12 +170,12 @@ export class StepsClearing implements Feature, PurgeHooks {
     const wasQueued = seen.parent !== undefined || hasBegunSteps(seen) || hasStopped(run);
     if (run?.job || !wasQueued || !isCleared(run, status, scope, purgedAt)) return;
     await this.#tracker.steps.beforeCancel(id, seen);
-    const { value } = await this.#tracker.records.update(
-      id,
-      (record, view) =>
-        isIdleSince(view, purgedAt) ? cancelledByPurge(record, view, Date.now()) : undefined,
-      status,
-    );
+    const { view: after } = await cancelStatus(this.#tracker.records, id, {
+      select: (view) => ({ status: isIdleSince(view, purgedAt) ? view.value : null }),
+      cause: { type: 'purged' },
+      known: status,
+    });
+    const { value } = after;
     if (value?.state !== 'cancelled') return;
     await this.afterPurge(id);
     await this.#batches.recordPurge(seen.batch);

@@ -3,6 +3,7 @@ import { jobIn } from '../../queue/index.js';
 import { type JobTemplate, newJobOf, Records, type RecordView, type Report } from '../../state/index.js';
 import { Batches, batchIn } from '../batches/index.js';
 import {
+  cancelStatus,
   claimLeftMs,
   isActive,
   isDeleted,
@@ -12,7 +13,6 @@ import {
   type StatusView,
   stepsExpired,
   type Tracker,
-  undoingAgain,
   waitForWorker,
 } from '../tracking/index.js';
 import { withDeadline } from './child-outcome.js';
@@ -319,16 +319,17 @@ export class StoppedJobs {
     const { backend } = tracker.connection;
     const { value: stopped } = view;
     if (!stopped?.job) return;
-    const gather = async (seen: StatusView) => {
+    const select = async (seen: StatusView) => {
       const { value: run } = await parking.records.read(id);
-      return { run, owing: hasStopped(run) ? await this.#owingStatus(id, seen) : null };
+      return { run, status: hasStopped(run) ? await this.#owingStatus(id, seen) : null };
     };
-    const { facts, view: status } = await tracker.records.decide(id, gather, ({ owing }) =>
-      owing ? undoingAgain(owing, Date.now()) : undefined,
-    );
+    const { selected, view: status } = await cancelStatus(tracker.records, id, {
+      select,
+      cause: { type: 'undos-retried' },
+    });
     // The worker that ended the job had not finished with it, so the timer starts the undos. Do not read the run again here:
     // if that worker has finished since, the retry would count as done although nothing has started.
-    if (!isActive(status) && facts.run?.job) return;
+    if (!isActive(status) && selected.run?.job) return;
     if (isUndoing(status.value)) {
       if (stopped.state === 'failed' && keepsFailedJobs(backend))
         await inKnownQueue(backend).forgetFailed(id, stopped.queue);

@@ -1,5 +1,18 @@
 export * from './blocked-slots.js';
-export * from './cancellation.js';
+export {
+  type Cancellation,
+  cancellingCommitOf,
+  cancelStatus,
+  cancelTogether,
+  cancelTracked,
+  cancelUnlessRunning,
+  hasOtherRecords,
+  noteCancellation,
+  type NotedCancellation,
+  removeCancelled,
+  removeReserved,
+  repairCancellations,
+} from './cancellation.js';
 export * from './class-filter.js';
 export * from './clearing.js';
 export { type Claim, isStaleDelivery, KNOWN_STATUS } from './claim.js';
@@ -10,7 +23,20 @@ export * from './job-history.js';
 export * from './job-record.js';
 export * from './job-records.js';
 export { type JobStart, type JobStartHistory, lastStartOf } from './job-starts.js';
-export * from './job-status.js';
+// The transitions to `cancelled` are left out on purpose. See cancellation.ts.
+export {
+  failedAgain,
+  isActive,
+  isUndoing,
+  replaced,
+  restored,
+  resumed,
+  stageOfStatus,
+  stepsExpired,
+  succeededUnaware,
+  undone,
+  undoneWithoutWorker,
+} from './job-status.js';
 export * from './message-kind.js';
 export type * from './neighbours.js';
 export * from './outages.js';

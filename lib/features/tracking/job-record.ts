@@ -1,14 +1,19 @@
-import type {
-  ChainStep,
-  FailureCause,
-  JobBody,
-  JobHeader,
-  StoredResult,
-  Tracking,
-  WireObject,
-  WireValue,
+import {
+  type ChainStep,
+  type FailureCause,
+  FEATURES_VERSION,
+  type JobBody,
+  type JobHeader,
+  type QueuedJob,
+  type StoredFailedJob,
+  type StoredJob,
+  type StoredResult,
+  type Tracking,
+  type WireObject,
+  type WireValue,
 } from '../../contract/index.js';
 import { type Ciphertext, keyIdOfArguments } from '../../encryption/index.js';
+import { jobIn } from '../../queue/index.js';
 import { isAhead, type RecordView } from '../../state/index.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
@@ -326,4 +331,10 @@ export function statusOf<Result>(id: string, view: StatusView): JobStatus<Result
     startedAt: startedAt === undefined ? null : new Date(startedAt),
     finishedAt: finishedAt === undefined ? null : new Date(finishedAt),
   };
+}
+
+/** Decodes a stored job if it belongs to a batch, or if it or a later job of its chain is tracked. */
+export function trackedJobOf(stored: StoredJob | StoredFailedJob | null): QueuedJob | null {
+  const job = stored?.header?.v === FEATURES_VERSION ? jobIn(stored) : null;
+  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track || batch) ? job : null;
 }

@@ -312,7 +312,7 @@ export function waitingAgain(
   };
 }
 
-// Cancellation
+// Cancellation. Other features reach these transitions only through `cancellation.ts`.
 
 /** Cancels a job that may still be in its queue. */
 export function cancelled(record: JobRecord, view: StatusView, now: number): JobRecord {

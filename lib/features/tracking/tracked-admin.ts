@@ -1,27 +1,21 @@
 import {
   type BrowsingBackend,
   type FailedJobsBackend,
-  FEATURES_VERSION,
   type JobBody,
-  type JobSearch,
   MAX_FAILED_SCAN,
   type QueuedJob,
   type RetryOutcome,
   type StoredFailedJob,
-  type StoredJob,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { jobIn, type WaitingJobs } from '../../queue/index.js';
-import type { Awaitable } from '../../state/index.js';
-import { claimLeftMs, isFinished, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
-import { recordRemoval, removeUntracked } from './removals.js';
+import { cancelUnclaimed, removeWithChain } from './cancellation.js';
+import { type JobRecord, type StatusView, trackedJobOf, waitingRecord } from './job-record.js';
+import { removeUntracked } from './removals.js';
 import type { Tracker } from './tracker.js';
 import {
-  cancelled,
   forgetting,
   hasFailedSince,
   isUndoing,
-  mayHaveUndos,
   notForgotten,
   retried,
   retryAnnounced,
@@ -46,53 +40,6 @@ export type FailedJobChanges = Pick<
 
 // What an operator does to stored jobs must show in their status. A job is deleted only after its record says so, and is
 // marked as waiting only after it is back in its queue. So a crash in between never leaves a record waiting for nothing.
-
-/** Cancels a job that has not finished, unless it is running, and removes it if `search` finds it. Returns its record. */
-export async function cancelUnlessRunning(
-  tracker: Tracker,
-  id: string,
-  search: JobSearch | null = 'newest',
-): Promise<StatusView> {
-  const view = await cancelUnclaimed(tracker, id, ({ value }) =>
-    value && !isFinished(value.state) ? value : null,
-  );
-  if (isUndoing(view.value)) await tracker.steps.afterCancel(id);
-  else if (search && view.value?.isQueued && claimLeftMs(view) === 0)
-    await removeCancelled(tracker, id, view.value, search);
-  else if (view.value?.isQueued && view.value.stepsSeconds && view.value.startedAt === undefined)
-    await tracker.steps.clearing.afterPurge(id);
-  return view;
-}
-
-/** Cancels the status that `select` returns, unless a run has claimed the job. */
-async function cancelUnclaimed(
-  { records, steps }: Tracker,
-  id: string,
-  select: (view: StatusView) => Awaitable<JobRecord | null>,
-): Promise<StatusView> {
-  const prepare = async (view: StatusView): Promise<JobRecord | null> => {
-    const record = claimLeftMs(view) > 0 ? null : await select(view);
-    // The job may have parked, and must learn of its cancellation even if the caller crashes.
-    if (record !== null && mayHaveUndos(record)) await steps.beforeCancel(id, record);
-    return record;
-  };
-  const { view } = await records.decide(id, prepare, (record, seen) =>
-    record === null ? undefined : cancelled(record, seen, Date.now()),
-  );
-  return view;
-}
-
-/** Takes a cancelled job out of its queue, which frees its unique key. If that fails, a worker drops the job. */
-export async function removeCancelled(tracker: Tracker, id: string, record: JobRecord, search: JobSearch) {
-  if (isUndoing(record)) return tracker.steps.afterCancel(id);
-  const { queue } = record;
-  const remove = async (place: WaitingJobs): Promise<void> => {
-    const job = trackedJobOf(await place.findJob(queue, id, search));
-    // The worker that gets a completed job corrects its status and continues its chain.
-    if (job !== null && job.body.completed === undefined) await removeWithChain(tracker, place, job, search);
-  };
-  for (const place of tracker.connection.waitingPlaces) await remove(place).catch(() => undefined);
-}
 
 /** Removing a tracked job cancels it. */
 export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Removal {
@@ -131,12 +78,6 @@ async function removeTracked(tracker: Tracker, backend: BrowsingBackend, job: Qu
 /** Whether no other job and no steps depend on how this job ends. */
 function isAlone({ chain, batch, parent, steps }: JobBody): boolean {
   return chain.length === 0 && !batch && !parent && !steps;
-}
-
-async function removeWithChain(tracker: Tracker, place: WaitingJobs, job: QueuedJob, search?: JobSearch) {
-  await recordRemoval(tracker, job);
-  if (await place.removeJob(job.queue, job.id, search))
-    await tracker.finish(() => tracker.records.dequeued(job.id, job.body));
 }
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
@@ -310,10 +251,4 @@ async function mapFailed<T>(
     if (page.cursor === null) return results;
     page = await backend.listFailed({ ...query, cursor: page.cursor });
   }
-}
-
-/** Decodes a stored job if it belongs to a batch, or if it or a later job of its chain is tracked. */
-function trackedJobOf(stored: StoredJob | StoredFailedJob | null): QueuedJob | null {
-  const job = stored?.header?.v === FEATURES_VERSION ? jobIn(stored) : null;
-  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track || batch) ? job : null;
 }
