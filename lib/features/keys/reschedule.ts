@@ -1,7 +1,7 @@
 import { nowOn, QueueNotAdministrableException } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
-import { hasBegunSteps, type JobRecord, stateIn, type StatusView } from '../tracking/index.js';
+import { hasBegunSteps, type JobRecord, stateIn, type StatusView, waitForWorker } from '../tracking/index.js';
 import { redeliveryTime } from './holders.js';
 import {
   delayedInBackend,
@@ -16,8 +16,6 @@ import {
 import type { KeyParts } from './key-entries.js';
 
 const POLL_MS = 50;
-/** A delivery that has not requeued its job after this many polls is running it. */
-const REQUEUE_POLLS = 20;
 
 /** Reschedules a job that its key's record knows, and returns null for any other. */
 export async function rescheduleInRecord(
@@ -77,13 +75,12 @@ async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySecond
   await nextJobs.records.update(key, (state) => state && postponed(state, sent, dueAt));
   // A delivery that began in the meantime may have read the record before this write. If it read it later, it requeues the job.
   const hasNewRun = ({ value }: StatusView) => value?.state === 'running' && value.run !== status.value?.run;
-  let after = await holders.readStatus(sent.id);
+  const mayRequeue = (seen: StatusView) => hasNewRun(seen) && delaySeconds !== 0;
+  const read = () => holders.readStatus(sent.id);
+  // A delivery that has not requeued the job by the end of this wait is running it.
+  const after = (await waitForWorker(read, mayRequeue)) ?? (await read());
   // Without a delay, it has started on time either way.
   if (hasNewRun(after) && delaySeconds === 0) return true;
-  for (let polls = 0; polls < REQUEUE_POLLS && hasNewRun(after); polls += 1) {
-    await sleep(POLL_MS);
-    after = await holders.readStatus(sent.id);
-  }
   // A worker has put the job off to its old time in the meantime.
   if (redeliveryTime(after) > dueAt + TIMER_LEASE_MS) return postpone(parts, key, sent, delaySeconds);
   if (waitsInQueue(after)) return true;

@@ -1,9 +1,8 @@
 // A BullMQ scheduler pushes its next job ahead of the due time, as a delayed job. The plan's `startAt` then moves to the
 // following due time. So the timers of every version leave that job's time alone, and go on if nobody pushes ahead again.
 import { canBrowse } from '../../contract/index.js';
-import { sleep } from '../../internal/time.js';
 import { newJobOf } from '../../state/index.js';
-import { cancelStatus, removeCancelled, type Tracker } from '../tracking/index.js';
+import { cancelStatus, removeCancelled, type Tracker, waitForWorker } from '../tracking/index.js';
 import { aheadOf, type Firing, newestPlan, type ScheduleState, withFiring } from './schedule-record.js';
 
 const DROP_WAITS_MS = [10, 50, 200, 1_000];
@@ -53,10 +52,12 @@ export async function withdrawLatest(tracker: Tracker, state: ScheduleState): Pr
   if (value?.state !== 'cancelled' || value.startedAt !== undefined) return state;
   if (value.isQueued) await removeCancelled(tracker, job.id, value, 'all');
   // If a worker has just reserved the job, its unique key is taken until that worker drops it.
-  for (const waitMs of DROP_WAITS_MS) {
-    if (pending || !(await tracker.records.read(job.id)).value?.isQueued) break;
-    await sleep(waitMs);
-  }
+  if (!pending)
+    await waitForWorker(
+      () => tracker.records.read(job.id),
+      (status) => Boolean(status.value?.isQueued),
+      DROP_WAITS_MS,
+    );
   return rewound(state, job);
 }
 

@@ -47,4 +47,5 @@ export * from './tracked-admin.js';
 export * from './tracked-job.js';
 export { claimOf } from './tracked-runs.js';
 export * from './tracker.js';
+export * from './wait-for-worker.js';
 export { HistoryTrimmer } from './history-trimmer.js';

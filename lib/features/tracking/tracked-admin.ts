@@ -7,7 +7,6 @@ import {
   type RetryOutcome,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { sleep } from '../../internal/time.js';
 import { cancelUnclaimed, removeWithChain } from './cancellation.js';
 import { type JobRecord, type StatusView, trackedJobOf, waitingRecord } from './job-record.js';
 import { removeUntracked } from './removals.js';
@@ -21,6 +20,7 @@ import {
   retryAnnounced,
   stageOfStatus,
 } from './job-status.js';
+import { waitForWorker } from './wait-for-worker.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
@@ -128,13 +128,11 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
 }
 
 /** A status reads `failed` a moment before its job joins the failed jobs. */
-export function untilSettled({ records }: Tracker, id: string): Promise<void> {
-  return waitForWorker(async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true);
-}
-
-/** Lets a worker finish with a job that already shows as ended. It gives up after a second, because that worker may have crashed. */
-export async function waitForWorker(isAtWork: () => Promise<boolean>): Promise<void> {
-  for (let tries = 0; tries < 20 && (await isAtWork().catch(() => false)); tries += 1) await sleep(50);
+export async function untilSettled({ records }: Tracker, id: string): Promise<void> {
+  await waitForWorker(
+    () => records.find(id).catch(() => null),
+    (status) => status?.value?.failedDelivery?.isUnsettled === true,
+  );
 }
 
 /** Returns the failed job, once its worker has finished with it. `settled` is its status, if that worker has left no copy. */
