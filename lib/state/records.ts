@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { ID_PATTERN, LIMIT, type StatePut, type StateRecord, type StateWrite } from '../contract/index.js';
 import { deleteInBatches } from '../internal/batcher.js';
+import { eachPage } from '../internal/each-page.js';
 import { must } from '../internal/options.js';
 import { uniqueText } from '../internal/random.js';
 import type { AckCommit } from './ack-commit.js';
@@ -276,11 +277,9 @@ export class Records<Value> {
 
   /** Visits a whole group, one page at a time. It leaves out the unreadable records that are kept. */
   async forEach(group: string, visit: (id: string, view: RecordView<Value>) => unknown): Promise<void> {
-    for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await this.list(group, PAGE_SIZE, cursor);
+    for await (const page of eachPage(({ cursor }) => this.list(group, PAGE_SIZE, cursor))) {
       const views = page.views.filter((view) => !this.#isKeptUnreadable(view));
       await Promise.all(views.map((view) => visit(view.id, view)));
-      cursor = page.cursor;
     }
   }
 

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { must, oneOf, strictOptions } from '../../internal/options.js';
 import type { InCall, PushableJob, Usage } from '../../jobs/index.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
@@ -215,8 +216,10 @@ export class Batch {
     const members: FailedMember[] = [];
     if (!(await this.status())?.failed) return { members, cursor: null };
     const chunks = new Map<number, MemberStates>();
-    for (let cursor = start; ;) {
-      const page = await this.#records.listFailures(this.id, limit, cursor);
+    for await (const page of eachPage(
+      ({ cursor }) => this.#records.listFailures(this.id, limit, cursor),
+      start,
+    )) {
       for (const { queue, body, attempts, error, failedAt } of page.views.flatMap(
         ({ value }) => value ?? [],
       )) {
@@ -237,9 +240,9 @@ export class Batch {
             failedAt: new Date(failedAt),
           });
       }
-      if (members.length > 0 || page.cursor === null) return { members, cursor: page.cursor };
-      cursor = page.cursor;
+      if (members.length > 0) return { members, cursor: page.cursor };
     }
+    return { members, cursor: null };
   }
 
   /**

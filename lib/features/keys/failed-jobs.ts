@@ -5,6 +5,7 @@ import {
   type QueuedJob,
   type StoredFailedJob,
 } from '../../contract/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { inParts, jobIn } from '../../queue/index.js';
 import { ignoreUnreadable } from '../../state/index.js';
 import { type FailedJobChanges, findOnceSettled, isActive } from '../tracking/index.js';
@@ -96,8 +97,7 @@ export function retriesWithKeys(
       const taken = new Set<string>();
       const free: { id: string; queue: string; release: Release }[] = [];
       const counts = { retried: 0, duplicates: 0 };
-      for (let cursor: string | null | undefined; cursor !== null;) {
-        const page = await backend.listFailed(cursor === undefined ? query : { ...query, cursor });
+      for await (const page of eachPage((start) => backend.listFailed({ ...query, ...start }))) {
         const releases = await Promise.all(
           page.jobs.map((job) => takeKey(parts, job, taken).catch(ignoreUnreadable)),
         );
@@ -106,7 +106,6 @@ export function retriesWithKeys(
           if (release) free.push({ id: job.id, queue: job.queue, release });
           else counts.duplicates += 1;
         }
-        cursor = page.cursor;
       }
       if (counts.duplicates === 0) {
         const result = await changes.retryAllFailed(queue);

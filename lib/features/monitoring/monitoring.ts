@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { NAME, parseArgument, QueueConfigurationException, settingOf } from '../../contract/index.js';
 import { packageVersion } from '../../internal/app-version.js';
 import { within } from '../../internal/deadline.js';
+import { eachPage } from '../../internal/each-page.js';
 import { type EntriesOf, positive, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
 import { type Feature, inParts, type QueueConnection } from '../../queue/index.js';
@@ -210,15 +211,13 @@ export class Monitoring implements WorkerFeature {
 
   async #readFleet(): Promise<Fleet> {
     const fleet: Fleet = { workers: [], silent: [], unmerged: [] };
-    for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await this.#workers.list(WORKERS_GROUP, READ_SIZE, cursor);
+    for await (const page of eachPage(({ cursor }) => this.#workers.list(WORKERS_GROUP, READ_SIZE, cursor))) {
       for (const view of page.views) {
         const worker = workerInfoOf(view.id, view);
         if (worker && view.now - Number(worker.seenAt) < LISTED_MS) fleet.workers.push(worker);
         if (worker?.state === 'silent') fleet.silent.push(worker);
         if (view.value?.unmerged) fleet.unmerged.push(view.value.unmerged);
       }
-      cursor = page.cursor;
     }
     return fleet;
   }

@@ -8,6 +8,7 @@ import {
   QueueServerException,
   wasPushedBefore,
 } from '../../contract/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { errorText, jobIn } from '../../queue/index.js';
 import { retrying } from './outages.js';
 import { PurgeTimer } from './purges.js';
@@ -77,15 +78,15 @@ async function selectJobs(backend: BrowsingBackend, queue: string, scope: ClearS
   const ids = new Set<string>();
   let hasRecords = false;
   for (const state of scope.state ? [scope.state] : (['delayed', 'ready'] as const)) {
-    for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await backend.listJobs({ queue, state, limit: AT_ONCE, ...(cursor && { cursor }) });
+    for await (const page of eachPage((start) =>
+      backend.listJobs({ queue, state, limit: AT_ONCE, ...start }),
+    )) {
       for (const job of page.jobs) {
         if (scope.pushedBefore && !wasPushedBefore(job.body, scope.pushedBefore)) continue;
         if (scope.group !== undefined && jobIn(job)?.body.group !== scope.group) continue;
         ids.add(job.id);
         hasRecords ||= mayHaveRecords(job.header?.v, job.body);
       }
-      cursor = page.cursor;
     }
   }
   return { ids: [...ids], hasRecords };

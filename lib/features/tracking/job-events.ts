@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { NAME, parseArgument, POSITIVE_SECONDS } from '../../contract/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { sleep, unlessAborted } from '../../internal/time.js';
 import { ignoreOutage } from '../../queue/index.js';
@@ -117,14 +118,16 @@ export class ListFollower<Value, Item> {
     const readsOverlap = now - this.#overlapReadAt >= OVERLAP_POLL_MS;
     const fresh = new Map<string, Listed<Item>>();
     let hasMetEarlier = false;
-    for (let cursor: string | null | undefined; cursor !== null;) {
-      const page = await this.records.list(group, cursor === undefined ? FIRST_PAGE_SIZE : pageSize, cursor);
-      cursor = page.cursor;
-      for (const each of page.views.flatMap((view) => this.list.itemOf(view) ?? [])) {
+    const pages = eachPage(({ cursor }) =>
+      this.records.list(group, cursor === undefined ? FIRST_PAGE_SIZE : pageSize, cursor),
+    );
+    for await (const page of pages) {
+      const items = page.views.flatMap((view) => this.list.itemOf(view) ?? []);
+      for (const each of items) {
         if (each.at >= this.#from && !this.#seen.has(each.key)) fresh.set(each.key, each);
         else hasMetEarlier = true;
-        if (each.at < this.#from || (hasMetEarlier && !readsOverlap)) cursor = null;
       }
+      if (items.some(({ at }) => at < this.#from) || (hasMetEarlier && !readsOverlap)) break;
     }
     if (!hasMetEarlier) await this.list.onNoEarlier?.(fresh.size);
     for (const [key, { at }] of fresh) this.#seen.set(key, at);

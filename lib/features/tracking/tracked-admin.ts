@@ -7,6 +7,7 @@ import {
   type RetryOutcome,
   type StoredFailedJob,
 } from '../../contract/index.js';
+import { eachPage } from '../../internal/each-page.js';
 import { cancelUnclaimed, removeWithChain } from './cancellation.js';
 import { type JobRecord, type StatusView, trackedJobOf, waitingRecord } from './job-record.js';
 import { removeUntracked } from './removals.js';
@@ -240,13 +241,12 @@ async function mapFailed<T>(
 ): Promise<T[]> {
   const results: T[] = [];
   const query = { limit: MAX_FAILED_SCAN, ...(queue === undefined ? {} : { queue }) };
-  for (let page = await backend.listFailed(query); ;) {
+  for await (const page of eachPage((start) => backend.listFailed({ ...query, ...start }))) {
     const visits = page.jobs.flatMap((stored) => {
       const job = trackedJobOf(stored);
       return job === null ? [] : [visit(job, stored)];
     });
     results.push(...(await Promise.all(visits)));
-    if (page.cursor === null) return results;
-    page = await backend.listFailed({ ...query, cursor: page.cursor });
   }
+  return results;
 }
