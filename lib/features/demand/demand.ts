@@ -5,6 +5,7 @@ import {
   parseArgument,
   QUEUE_NAMES,
 } from '../../contract/index.js';
+import { BoundedCache } from '../../internal/bounded-cache.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
 import { Limits } from '../limits/index.js';
@@ -71,7 +72,7 @@ export class DemandMeter implements Feature {
   registeredQueues: () => readonly string[] = () => [];
   readonly #connection: QueueConnection;
   /** By list of queues. `atMs` is Infinity while the measurement is in flight. */
-  readonly #cache = new Map<string, { atMs: number; readonly demand: Promise<Demand> }>();
+  readonly #cache = new BoundedCache<string, { atMs: number; readonly demand: Promise<Demand> }>(MAX_CACHED);
   #schedules: DueSchedules | undefined;
 
   constructor(connection: QueueConnection) {
@@ -92,7 +93,6 @@ export class DemandMeter implements Feature {
     const cached = this.#cache.get(key);
     if (cached && maxAgeSeconds > 0 && performance.now() - cached.atMs < maxAgeSeconds * 1_000)
       return cached.demand;
-    if (this.#cache.size >= MAX_CACHED) this.#cache.clear();
     const inbox = dueInboxRows(this.#connection, queues, this.registeredQueues());
     const entry = { atMs: Infinity, demand: inbox.then((rows) => this.#measure(queues, rows)) };
     this.#cache.set(key, entry);

@@ -1,5 +1,6 @@
 import { countReady, DeferJobException, ENCRYPTED, LeaseLostException } from '../../contract/index.js';
 import { isLocked } from '../../encryption/index.js';
+import { BoundedCache } from '../../internal/bounded-cache.js';
 import { formatErrorLine } from '../../internal/format.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import {
@@ -46,7 +47,7 @@ const SAMPLES_PER_SLICE = 3;
 const INTERRUPTED_PER_SLICE = 20;
 
 /** Redacting is slow, and a group that one job of a class has shown is no secret any more. */
-const harmlessGroups = new WeakMap<JobDefinition, Set<string>>();
+const harmlessGroups = new WeakMap<JobDefinition, BoundedCache<string, true>>();
 const MAX_HARMLESS_GROUPS = 10_000;
 
 /** The shared records of each queue. */
@@ -287,12 +288,15 @@ function addRun(counter: RowCounter, value: string, ms: number): void {
 export function shownGroup({ definition, job }: HeldDelivery): string | undefined {
   const { group } = job.body;
   if (group === undefined || (definition !== null && !hasSensitiveArgs(definition))) return group;
-  const harmless = (definition && harmlessGroups.get(definition)) ?? new Set<string>();
+  const harmless =
+    (definition && harmlessGroups.get(definition)) ?? new BoundedCache<string, true>(MAX_HARMLESS_GROUPS);
   if (harmless.has(group)) return group;
   if (isLocked(job.args)) return ENCRYPTED;
   const shown = redactor(secretsOf(definition, job.args))(group);
-  if (harmless.size >= MAX_HARMLESS_GROUPS) harmless.clear();
-  if (definition !== null && shown === group) harmlessGroups.set(definition, harmless.add(group));
+  if (definition !== null && shown === group) {
+    harmless.set(group, true);
+    harmlessGroups.set(definition, harmless);
+  }
   return shown;
 }
 

@@ -1,4 +1,5 @@
 import type { CronExpression } from 'cron-parser';
+import { BoundedCache } from '../../internal/bounded-cache.js';
 import { describe } from '../../internal/describe.js';
 
 const HOUR_MS = 3_600_000;
@@ -78,7 +79,7 @@ function firstWhere(low: number, high: number, holds: (value: number) => boolean
 }
 
 const MAX_CACHED = 1_000;
-const cached = new Map<string, NextTime>();
+const cached = new BoundedCache<string, NextTime>(MAX_CACHED);
 
 /** Parsing and searching are most of the cost of a firing, and many schedules share a pattern and a due time. */
 async function cachedCronTimes(name: string, cron: string, timeZone: string): Promise<NextTime> {
@@ -86,7 +87,6 @@ async function cachedCronTimes(name: string, cron: string, timeZone: string): Pr
   const found = cached.get(key);
   if (found !== undefined) return found;
   const next = cronTimes(await parseCron(name, cron), timeZone);
-  if (cached.size >= MAX_CACHED) cached.clear();
   cached.set(key, next);
   return next;
 }

@@ -7,6 +7,7 @@ import {
   type StoreOutcome,
   WAKE_MARK,
 } from '../../contract/index.js';
+import { BoundedCache } from '../../internal/bounded-cache.js';
 import { secretsOf } from '../../jobs/index.js';
 import { jobIn, type QueueConnection, summaryOf } from '../../queue/index.js';
 import {
@@ -72,6 +73,8 @@ import {
 } from './run-record.js';
 
 const RELIST_MS = 3_600_000;
+/** How many queues a process remembers having listed. */
+const MAX_LISTED_QUEUES = 1_000;
 
 /** Applies a transition of `run-record.ts`, after reading the facts that it needs. It is called again after a conflict. */
 type RunChange = (view: RunView) => Awaitable<Run | undefined>;
@@ -109,7 +112,7 @@ export class Parking {
   /** Lists the queues in which jobs have parked. A backend does not know a queue whose jobs are all parked. */
   readonly #queues: Records<number>;
   /** Until when each queue is known to be listed. */
-  readonly #listedUntil = new Map<string, number>();
+  readonly #listedUntil = new BoundedCache<string, number>(MAX_LISTED_QUEUES);
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   readonly #pages: Records<Page>;
@@ -410,7 +413,6 @@ export class Parking {
   async #listQueue(queue: string, deadlineAt: number): Promise<void> {
     if (deadlineAt < (this.#listedUntil.get(queue) ?? 0)) return;
     await this.#queues.update(queue, (stored) => ((stored ?? 0) < deadlineAt ? deadlineAt : undefined));
-    if (this.#listedUntil.size >= 1_000) this.#listedUntil.clear();
     this.#listedUntil.set(queue, deadlineAt + RELIST_MS);
   }
 
