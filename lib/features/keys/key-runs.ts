@@ -76,19 +76,31 @@ export class KeyRuns implements Feature {
 
   /** Pushes the job that waited for this one. If that fails, its timer does. */
   afterSettle(delivery: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
-    const { job, ack } = delivery;
-    const { nextJobs } = this.#parts;
+    const { job } = delivery;
     const key = this.#keyRecordIdOf(job);
     if (key === null) return undefined;
-    const logged = (error: unknown) => this.#outages.log(delivery, error);
     const isTracked = job.body.track !== undefined;
-    if (!isTracked && repeatsJob(action)) return this.#afterRelease(delivery, key).catch(logged);
-    if (!isTracked && !nextJobs.blocked.has(key)) return undefined;
+    const isReleased = !isTracked && repeatsJob(action);
+    const beforeAttempt = isReleased ? RECORD.get(delivery) : undefined;
+    const mayHaveNext = isReleased
+      ? beforeAttempt !== undefined
+      : isTracked || this.#parts.nextJobs.blocked.has(key);
+    if (!mayHaveNext) return undefined;
+    return this.#advanceKey(delivery, key, beforeAttempt).catch((error: unknown) =>
+      this.#outages.log(delivery, error),
+    );
+  }
+
+  /** `beforeAttempt` is the key's record at the start of the delivery, if that has released an untracked job for another attempt. */
+  async #advanceKey(delivery: HeldDelivery, key: string, beforeAttempt: KeyView | undefined): Promise<void> {
+    const { job, ack } = delivery;
+    const { nextJobs } = this.#parts;
     // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
     const known = (ack || !keyPlacesOf(job).isInBackend) && ENDED.get(delivery);
-    const advance = async () =>
-      void (await nextJobs.advance(key, known || (await nextJobs.records.read(key))));
-    return advance().catch(logged);
+    const view = known || (await nextJobs.records.read(key));
+    if (beforeAttempt && hasNewReplacement(view.value, beforeAttempt.value))
+      await this.#removeReleased(job, key);
+    await nextJobs.advance(key, view);
   }
 
   /** It comes before the settlement, because an operator can retry the job after that. */
@@ -120,19 +132,15 @@ export class KeyRuns implements Feature {
     if (job.body.batch || before === undefined) return undefined;
     // The replacement need not be the next job any longer, because it may have been cancelled during this attempt.
     if (!hasNewReplacement((await nextJobs.records.read(key)).value, before.value)) return undefined;
-    return this.#discardAsReplaced(job, key);
+    return this.#giveWayToReplacement(job, key);
   }
 
   /** A replacement that arrives between `#beforeRetry()` and the release cannot remove the job, and may be cancelled by now. */
-  async #afterRelease(delivery: HeldDelivery, key: string): Promise<void> {
-    const { nextJobs, holders } = this.#parts;
-    const before = RECORD.get(delivery);
-    if (before === undefined) return;
-    const view = await nextJobs.records.read(key);
-    const stored = hasNewReplacement(view.value, before.value) && (await holders.inBackend(key))?.stored;
+  async #removeReleased(job: QueuedJob, key: string): Promise<void> {
+    const { holders } = this.#parts;
+    const stored = (await holders.inBackend(key))?.stored;
     const holder = stored && jobIn(stored);
-    if (holder && isRetryOf(runOf(delivery.job), holder)) await holders.remove(holder);
-    await nextJobs.advance(key, view);
+    if (holder && isRetryOf(runOf(job), holder)) await holders.remove(holder);
   }
 
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
@@ -143,11 +151,11 @@ export class KeyRuns implements Feature {
     if (state === 'sending' || state === 'unconfirmed') return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
-    return this.#discardAsReplaced(job, key);
+    return this.#giveWayToReplacement(job, key);
   }
 
   /** The job that waits for the key is pushed after the settlement. */
-  #discardAsReplaced(job: QueuedJob, key: string): Verdict {
+  #giveWayToReplacement(job: QueuedJob, key: string): Verdict {
     this.#parts.nextJobs.blocked.add(key);
     return discardAsReplaced(job);
   }
@@ -182,7 +190,7 @@ export class KeyRuns implements Feature {
     const view = await this.#arrive(job, key, applied);
     RECORD.set(delivery, view);
     if (view.value === null || delivery.isCompleted) return undefined;
-    if (isRetryOf(view.value.replacedRun, job)) return this.#discardAsReplaced(job, key);
+    if (isRetryOf(view.value.replacedRun, job)) return this.#giveWayToReplacement(job, key);
     const { sent } = view.value;
     // The undos of a cancelled job wait only while another job of the key runs.
     if (claimOf(delivery)?.isForUndo) return this.#ifHeldInRecord(job, sent, { waitsForParked: false });
