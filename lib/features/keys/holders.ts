@@ -12,7 +12,7 @@ import {
   type QueuedJob,
   QueueNotAdministrableException,
 } from '../../contract/index.js';
-import { jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
+import { ignoreNotSetUp, jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
 import { newView } from '../../state/index.js';
 import { expiryOf } from '../../worker/index.js';
 import { Batches } from '../batches/index.js';
@@ -118,6 +118,11 @@ export class Holders {
       runAt: stored.state === 'delayed' ? stored.dueAt : null,
       stored,
     };
+  }
+
+  /** Like `inBackend()`, for a producer, which may lack the permission to read jobs. It then finds no holder. */
+  inBackendIfPermitted(key: string, read?: Read, options?: FindOptions): Promise<Holder | null> {
+    return this.inBackend(key, read, options).catch(ignoreNotSetUp);
   }
 
   /** Like `inBackend()`, for a warning. It asks at most 100 times a second, and never rejects. */

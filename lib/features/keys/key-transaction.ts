@@ -9,7 +9,7 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { Batcher, Batchers } from '../../internal/batcher.js';
-import { ignoreNotSetUp, ignoreOutage } from '../../queue/index.js';
+import { ignoreOutage } from '../../queue/index.js';
 import { assertWritten, type RecordView, type StateView } from '../../state/index.js';
 import { holderOf } from './holders.js';
 import { type Intent, intentNameOf, newIntent, type PendingPush, pendingPushesOf } from './intent-record.js';
@@ -113,7 +113,7 @@ export class KeyTransaction implements Reader {
       pending.length === 0 && !isContested(recorded) && !hasSteps(entry) && !entry.asksBackendFirst;
     if (isLeftToInsert || ownerOf(recorded, entry.onDuplicate) !== null) return recorded;
 
-    const queued = await this.#inBackend(key);
+    const queued = await holders.inBackendIfPermitted(key, this.read, this.#during);
     const found = { ...(await this.#inRecord(key)), queued };
     if (ownerOf(found, entry.onDuplicate) !== null) return found;
     return { ...found, next: (await this.#firstLiveOf(pending)) ?? found.next };
@@ -164,11 +164,6 @@ export class KeyTransaction implements Reader {
   async #inRecord(key: string) {
     const { holders, nextJobs } = this.#parts;
     return holders.inRecord((await this.read(nextJobs.records, key)).value, this.read);
-  }
-
-  /** A pusher may lack the permission to read jobs. */
-  #inBackend(key: string): Promise<Holder | null> {
-    return this.#parts.holders.inBackend(key, this.read, this.#during).catch(ignoreNotSetUp);
   }
 
   async #ownIntentOf(key: string): Promise<Holder | null> {

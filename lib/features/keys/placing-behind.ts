@@ -1,7 +1,5 @@
 // Places a push with `drop` or `join` behind the jobs of its key that are cancelled or ending. See placing.ts.
 import type { JobBody, StateWrite } from '../../contract/index.js';
-import { ignoreNotSetUp } from '../../queue/index.js';
-import type { Holders } from './holders.js';
 import { type KeyedEntry, type KeyParts, offerOf } from './key-entries.js';
 import {
   keepingSent,
@@ -11,7 +9,7 @@ import {
   reserved,
   UNUSED_KEY,
 } from './key-record.js';
-import type { Contenders, Holder } from './ownership.js';
+import type { Contenders } from './ownership.js';
 
 /** Like `Holders.contenders()`, without the job itself, which an earlier call may have stored. */
 export async function contendersOfOrdered(
@@ -19,17 +17,15 @@ export async function contendersOfOrdered(
   { job, key }: KeyedEntry,
   state: KeyRecord,
 ): Promise<Contenders> {
-  const [recorded, queued] = await Promise.all([holders.inRecord(state), queuedHolderOf(holders, key)]);
+  const [recorded, queued] = await Promise.all([
+    holders.inRecord(state),
+    holders.inBackendIfPermitted(key as string),
+  ]);
   return { ...recorded, queued: queued?.id === job.id ? null : queued };
 }
 
 export async function noteHolder({ holders }: KeyParts, entry: KeyedEntry): Promise<void> {
-  entry.asksBackendFirst ||= (await queuedHolderOf(holders, entry.key)) !== null;
-}
-
-/** A pusher may lack the permission to read jobs. */
-function queuedHolderOf(holders: Holders, key: string | null): Promise<Holder | null> {
-  return holders.inBackend(key as string).catch(ignoreNotSetUp);
+  entry.asksBackendFirst ||= (await holders.inBackendIfPermitted(entry.key as string)) !== null;
 }
 
 /**
