@@ -216,9 +216,14 @@ export class QueueConnection implements ObservedConnection {
     await Promise.all(this.features.map((feature) => feature.close?.()));
   }
 
+  /** The name of the connection whose transactions a push to this one can join. */
+  get databaseConnectionName(): string {
+    return this.settings.outbox ?? this.name;
+  }
+
   /** Whether the state store is in the database whose transactions a push accepts, so that it can write in them too. */
   get stateJoinsTransaction(): boolean {
-    return this.stateStoreName === (this.settings.outbox ?? this.name);
+    return this.stateStoreName === this.databaseConnectionName;
   }
 
   /** The name of the connection whose server is the state store, or null if it is off. */

@@ -46,7 +46,7 @@ export class Inbox implements WorkerFeature {
     // A worker of the BullMQ classes takes any name, so it has no job classes.
     if (table === null || worker.registry.names() === null) return null;
     const rules = {
-      holder: databaseOf(this.#connection),
+      holder: this.#connection.databaseConnectionName,
       registry: worker.registry,
       graceMs: Math.ceil(worker.options.schemaGraceSeconds * 1_000),
       connectionOf: (definition: JobDefinition) => this.#connectionOf(definition),
@@ -59,7 +59,9 @@ export class Inbox implements WorkerFeature {
   #warnOfUnreachedInbox(jobs: readonly JobDefinition[]): void {
     const own = this.#connection;
     const used = new Set([own.name, ...jobs.map(({ connection }) => connection ?? DEFAULT_CONNECTION)]);
-    const reached = this.connections.filter(({ name }) => used.has(name)).map(databaseOf);
+    const reached = this.connections
+      .filter(({ name }) => used.has(name))
+      .map((each) => each.databaseConnectionName);
     for (const { name, backend } of this.connections) {
       if (!inboxTableOf(backend)?.isEnabled || reached.includes(name)) continue;
       own.warnOnce(
@@ -71,9 +73,9 @@ export class Inbox implements WorkerFeature {
 
   /** A job that names no connection goes to the default one if the inbox reaches that, and otherwise stays in its database. */
   #connectionOf({ connection: declared }: JobDefinition): QueueConnection {
-    const holder = databaseOf(this.#connection);
+    const holder = this.#connection.databaseConnectionName;
     const reachable = (name: string): QueueConnection | undefined =>
-      this.connections.find((each) => each.name === name && databaseOf(each) === holder);
+      this.connections.find((each) => each.name === name && each.databaseConnectionName === holder);
     const found =
       declared === null ? (reachable(DEFAULT_CONNECTION) ?? reachable(holder)) : reachable(declared);
     if (found !== undefined) return found;
@@ -83,9 +85,4 @@ export class Inbox implements WorkerFeature {
         `${settingOf(backend, 'outbox', holder)}.`,
     );
   }
-}
-
-/** Returns the name of the connection whose transactions a push to this one can join. */
-function databaseOf({ settings, name }: QueueConnection): string {
-  return settings.outbox ?? name;
 }
