@@ -53,15 +53,11 @@ export function createConnection(options: QueueConnectionOptions): QueueConnecti
   return new QueueConnection({ features: allFeatures, ...options });
 }
 
-/** Gives each connection the state store and the outbox that it names. Call this after all connections were added. */
+/** Links each connection to the others, and gives it the state store and the outbox that it names. Call this after all connections were added. */
 export function linkConnections(directory: ConnectionDirectory): void {
   for (const connection of directory.all()) {
     directory.linkStateStore(connection);
     linkOutbox(directory, connection);
-    connection.feature(Inbox).connections = directory.all();
-    connection.feature(Steps).neighbours = directory
-      .all()
-      .filter((other) => other !== connection && other.stateStoreName === connection.stateStoreName)
-      .map(({ storedName }) => storedName);
+    connection.linkTo(directory);
   }
 }

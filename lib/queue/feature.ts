@@ -4,13 +4,15 @@ import {
   type LimitStatus,
   MissingEncryptionKeyException,
   type NewJob,
+  type QueueBackend,
   type QueuedJob,
   type ReserveClaim,
   type StateWrite,
+  type StoredFailedJob,
   type StoreOutcome,
 } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition, JobSteps } from '../jobs/index.js';
-import type { AckCommit, Awaitable, StateView } from '../state/index.js';
+import type { AckCommit, Awaitable, JobTemplate, StateView } from '../state/index.js';
 import type { CheckedPush } from './prepare-push.js';
 
 /** Every hook is called phase by phase. The order of the features within a phase does not matter. */
@@ -34,6 +36,27 @@ export function inPhases<Hooks>(features: readonly Phases<Hooks>[]): Hooks[] {
   return PHASES.flatMap((phase) => features.flatMap((feature) => feature[phase] ?? []));
 }
 
+/** Stores the jobs of every call that has a unique key. */
+export interface KeyedWriter extends Pick<QueueBackend, 'store'> {
+  /**
+   * Call before a failed job is stored again past this writer. Returns null if its key is known to be in use. Call the returned
+   * function if the job is not stored after all.
+   */
+  retake(job: NewJob | StoredFailedJob): Promise<(() => Promise<void>) | null>;
+  /** Gives a status and its key to a job that is about to lose the key in its backend. */
+  keepFor(job: JobTemplate): Promise<void>;
+  /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */
+  countDelayed(queue: string): Promise<number> | undefined;
+  /** Waits for the state store if `countDelayed()` would, but reads no job. It never rejects. */
+  ping(): Promise<void>;
+}
+
+/** The jobs that wait between their steps. They are in the state store, so the backend does not know them. */
+export interface ParkedJobs {
+  count(queue: string): Promise<number>;
+  queues(): Promise<string[]>;
+}
+
 /**
  * The points at which a feature of this package joins a connection or a worker. It is not a public API.
  *
@@ -44,6 +67,10 @@ export function inPhases<Hooks>(features: readonly Phases<Hooks>[]): Hooks[] {
 export interface Feature {
   /** Names the option that needs a state store, if the connection sets one. It begins the error if there is no store. */
   readonly needsStateStore?: string | undefined;
+  /** Becomes the connection's `keys`. Only one feature has it. */
+  readonly keyedWriter?: KeyedWriter;
+  /** Becomes the connection's `parking`. Only one feature has it. */
+  readonly parkedJobs?: ParkedJobs;
   /** Called with the validated and serializable jobs of one call, just before they are stored. Throw to reject the push. */
   beforePush?(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Awaitable<unknown>;
   /** Returns the records that are committed with each job, by its id. Only tracking has this hook. */

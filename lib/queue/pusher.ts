@@ -5,11 +5,10 @@ import {
   PushManyException,
   type PushSpan,
   type QueueBackend,
-  type StoredFailedJob,
   type StoreOptions,
   type StoreOutcome,
 } from '../contract/index.js';
-import type { JobTemplate, NewRecords } from '../state/index.js';
+import type { NewRecords } from '../state/index.js';
 import { encodeAll } from './call-limits.js';
 import { captureFrom, type MetadataSource } from './captured-metadata.js';
 import type { Feature } from './feature.js';
@@ -44,21 +43,6 @@ export interface CommitOptions extends StoreOptions {
 }
 
 type StoreJobs = (jobs: readonly NewJob[], options?: CommitOptions) => Promise<readonly PushOutcome[]>;
-
-/** Stores the jobs of every call that has a unique key. */
-export interface KeyedWriter extends Pick<QueueBackend, 'store'> {
-  /**
-   * Call before a failed job is stored again past this writer. Returns null if its key is known to be in use. Call the returned
-   * function if the job is not stored after all.
-   */
-  retake(job: NewJob | StoredFailedJob): Promise<(() => Promise<void>) | null>;
-  /** Gives a status and its key to a job that is about to lose the key in its backend. */
-  keepFor(job: JobTemplate): Promise<void>;
-  /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */
-  countDelayed(queue: string): Promise<number> | undefined;
-  /** Waits for the state store if `countDelayed()` would, but reads no job. It never rejects. */
-  ping(): Promise<void>;
-}
 
 /** What is needed of a `QueueConnection` to store jobs. */
 export interface JobWriter extends PushTarget {

@@ -41,15 +41,8 @@ import type { CommittedPush } from '../state/index.js';
 import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
 import { Chains } from './chains.js';
-import type { Feature, JobEnd } from './feature.js';
-import {
-  type CommitOptions,
-  type KeyedWriter,
-  Pusher,
-  type PusherOptions,
-  type Staging,
-  type WaitingJobs,
-} from './pusher.js';
+import type { Feature, JobEnd, KeyedWriter, ParkedJobs } from './feature.js';
+import { type CommitOptions, Pusher, type PusherOptions, type Staging, type WaitingJobs } from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -83,12 +76,6 @@ export interface QueueConnectionOptions extends PusherOptions {
   readonly features?: (connection: QueueConnection) => readonly Feature[];
 }
 
-/** The jobs that wait between their steps. They are in the state store, so the backend does not know them. */
-interface ParkedJobs {
-  count(queue: string): Promise<number>;
-  queues(): Promise<string[]>;
-}
-
 /** One backend, with the validation, serialization, decoding and telemetry that are the same for all backends. */
 export class QueueConnection implements ObservedConnection {
   /** What this application calls the connection. It is never stored, because other applications may use another name. */
@@ -105,12 +92,10 @@ export class QueueConnection implements ObservedConnection {
   readonly timers: Timers;
   readonly reporter: QueueReporter;
   readonly registry: QueueConnectionOptions['registry'];
+  readonly keys: KeyedWriter | null;
+  readonly parking: ParkedJobs | null;
   /** Set before anything is pushed. */
   staging: Staging | null = null;
-  /** Set while the features are created. */
-  keys: KeyedWriter | null = null;
-  /** Set while the features are created. */
-  parking: ParkedJobs | null = null;
   /** The backend whose server is the state store. `useStateStore()` sets it. */
   stateBackend: QueueBackend | null = null;
   /** Called whenever the state store or the outbox is about to be used. */
@@ -122,6 +107,7 @@ export class QueueConnection implements ObservedConnection {
   readonly #receiver: Receiver;
   readonly #warned = new Set<string>();
   #state: StateClient | null = null;
+  #linked: readonly QueueConnection[] = [this];
 
   constructor(options: QueueConnectionOptions) {
     const { name, backend, reporter, telemetry, features } = options;
@@ -144,6 +130,8 @@ export class QueueConnection implements ObservedConnection {
     );
     const chains = new Chains(this.telemetry, () => nowOn(backend));
     this.features = [...(features?.(this) ?? []), chains];
+    this.keys = this.features.find((feature) => feature.keyedWriter)?.keyedWriter ?? null;
+    this.parking = this.features.find((feature) => feature.parkedJobs)?.parkedJobs ?? null;
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
     this.pusher = new Pusher(this, this.telemetry, pushHooks, options);
     this.settler = new Settler(this, chains);
@@ -252,6 +240,16 @@ export class QueueConnection implements ObservedConnection {
       throw invalid('it is not durable');
     this.stateBackend = backend;
     this.#state = new StateClient(backend.stateStore(), (message) => this.warnOnce(message), this);
+  }
+
+  /** All connections of the application, including this one. Until `linkTo()` is called, it knows only itself. */
+  get linkedConnections(): readonly QueueConnection[] {
+    return this.#linked;
+  }
+
+  /** Call this once, after all connections were added to the directory. */
+  linkTo(directory: ConnectionDirectory): void {
+    this.#linked = directory.all();
   }
 
   /** Returns the state store, or throws an error that says how to turn it on. `feature` begins that error. */

@@ -12,13 +12,10 @@ import { Converter, type ConvertingWorker } from './converter.js';
 
 /** Makes each worker of a connection convert the rows of its inbox, or of the inbox next to its outbox. */
 export class Inbox implements WorkerFeature {
-  /** All connections of the application. They are set before a worker starts. */
-  connections: readonly QueueConnection[];
   readonly #connection: QueueConnection;
 
   constructor(connection: QueueConnection) {
     this.#connection = connection;
-    this.connections = [connection];
   }
 
   /** Null unless the option `inbox` is set. */
@@ -59,10 +56,10 @@ export class Inbox implements WorkerFeature {
   #warnOfUnreachedInbox(jobs: readonly JobDefinition[]): void {
     const own = this.#connection;
     const used = new Set([own.name, ...jobs.map(({ connection }) => connection ?? DEFAULT_CONNECTION)]);
-    const reached = this.connections
+    const reached = own.linkedConnections
       .filter(({ name }) => used.has(name))
       .map((each) => each.databaseConnectionName);
-    for (const { name, backend } of this.connections) {
+    for (const { name, backend } of own.linkedConnections) {
       if (!inboxTableOf(backend)?.isEnabled || reached.includes(name)) continue;
       own.warnOnce(
         `The workers of ${own.description} do not read the inbox of "${name}". If its rows are meant for them, set ` +
@@ -73,13 +70,13 @@ export class Inbox implements WorkerFeature {
 
   /** A job that names no connection goes to the default one if the inbox reaches that, and otherwise stays in its database. */
   #connectionOf({ connection: declared }: JobDefinition): QueueConnection {
-    const holder = this.#connection.databaseConnectionName;
+    const { databaseConnectionName: holder, linkedConnections } = this.#connection;
     const reachable = (name: string): QueueConnection | undefined =>
-      this.connections.find((each) => each.name === name && each.databaseConnectionName === holder);
+      linkedConnections.find((each) => each.name === name && each.databaseConnectionName === holder);
     const found =
       declared === null ? (reachable(DEFAULT_CONNECTION) ?? reachable(holder)) : reachable(declared);
     if (found !== undefined) return found;
-    const { backend } = this.connections.find(({ name }) => name === declared) ?? this.#connection;
+    const { backend } = linkedConnections.find(({ name }) => name === declared) ?? this.#connection;
     throw new InvalidQueueArgumentException(
       `name belongs to a job of the connection "${declared}", which this inbox cannot reach. For that connection, set ` +
         `${settingOf(backend, 'outbox', holder)}.`,

@@ -61,6 +61,7 @@ import { rescheduleInRecord } from './reschedule.js';
 
 /** The unique keys of one connection (ADR 0061). */
 export class Keys implements WorkerFeature, KeyedWriter {
+  readonly keyedWriter: KeyedWriter = this;
   readonly #parts: KeyParts;
   /** The options of this process's workers. */
   readonly #workers = new Set<WorkerContext['options']>();
@@ -75,7 +76,6 @@ export class Keys implements WorkerFeature, KeyedWriter {
       nextJobs,
       intents: new Intents({ connection, tracker, holders, nextJobs }),
     };
-    connection.keys = this;
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
   }
 

@@ -146,7 +146,6 @@ export class Parking {
       // The record is the job's only copy, so `#push()` parks it again.
       reject: async () => undefined,
     };
-    connection.parking = this;
     connection.timers.on(STEPS_PREFIX, this.records, async (id, view, report) => {
       await this.check(id, this.records.viewOf(view), report);
     });

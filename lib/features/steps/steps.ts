@@ -13,7 +13,7 @@ import {
 import { encryptResult, isEmpty, missingKey } from '../../encryption/index.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
-import { type Feature, hashUniqueKey, type JobEnd } from '../../queue/index.js';
+import { type Feature, hashUniqueKey, type JobEnd, type ParkedJobs } from '../../queue/index.js';
 import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
@@ -61,8 +61,6 @@ export class Steps implements Feature, StepHooks {
   readonly children: Children;
   readonly stopped: StoppedJobs;
   readonly clearing: StepsClearing;
-  /** The stored names of the other connections with the same state store. A status from version 0.3.0 does not name its connection. */
-  neighbours: readonly string[] = [];
   readonly #batches: Batches;
 
   constructor(tracker: Tracker, batches: Batches) {
@@ -73,6 +71,10 @@ export class Steps implements Feature, StepHooks {
     this.#batches = batches;
     this.clearing = new StepsClearing(this, batches);
     repairCancellations(tracker, (id, noted) => this.#finishCancellation(id, noted));
+  }
+
+  get parkedJobs(): ParkedJobs {
+    return this.parking;
   }
 
   async signal(
@@ -225,7 +227,12 @@ export class Steps implements Feature, StepHooks {
   async #elsewhere(id: string, { connection }: JobRecord): Promise<string | undefined> {
     if (connection !== undefined)
       return connection === this.tracker.connection.storedName ? undefined : connection;
-    for (const name of this.neighbours) {
+    // A status from version 0.3.0 does not name its connection, so this asks each other one with the same state store.
+    const own = this.tracker.connection;
+    const others = own.linkedConnections.filter(
+      (each) => each !== own && each.stateStoreName === own.stateStoreName,
+    );
+    for (const { storedName: name } of others) {
       const { value: run } = await this.#runsOf(name).read(id);
       if (run?.job || hasStopped(run)) return name;
     }

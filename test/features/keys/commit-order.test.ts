@@ -49,7 +49,7 @@ describeOnDatabases('keyed pushes in transactions', (open) => {
     // Version 0.4.0 ran the job and accepted the next push, without reading the intent.
     await backend.removeJob('ordered', id);
     await main.connection.feature(Tracker).records.update(id, () => null);
-    main.connection.keys = null;
+    Object.assign(main.connection, { keys: null });
     await queue.push(job('later'), { ...PLACES[1], uniqueKey: 'k' });
     expect(await runAll('ordered')).toEqual(['later']);
     expect(await queue.find('k', { queue: 'ordered' })).toBeNull();

@@ -297,7 +297,7 @@ describe('on a backend with unique keys', () => {
     const site = await openSite();
     const id = await push(site.process(refusesStore), 'new', REPLACE);
     // A released producer asks only the backend.
-    site.main.connection.keys = null;
+    Object.assign(site.main.connection, { keys: null });
     const old = await startOld(site);
     const hasEnded = await endsWithin(8_000, site.queue.job(id).reschedule({ delaySeconds: 60 }));
     await old.end();

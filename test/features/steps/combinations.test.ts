@@ -296,7 +296,7 @@ it('keeps its key from a job without steps while it waits', async () => {
   expect(await queue.push(new LabelledJob('joined'), { ...keyed, onDuplicate: 'join' })).toBe(id);
   // A released producer asks only the backend.
   const released = site.process();
-  released.connection.keys = null;
+  Object.assign(released.connection, { keys: null });
   await released.queue.push(new LabelledJob('released'), keyed);
   await site.drain();
   await queue.push(new LabelledJob('replacement'), { ...keyed, onDuplicate: 'replace' });
