@@ -54,7 +54,7 @@ interface PendingReport {
   readonly isAwaited: boolean;
 }
 
-interface Journal {
+interface HeldBatchJournal {
   readonly id: string;
   readonly version: string;
   readonly release?: () => void;
@@ -63,7 +63,7 @@ interface Journal {
 /** Reports that wait for their turn, with the journal that holds them. */
 interface Update {
   readonly reports: readonly MemberReport[];
-  readonly journal?: Journal;
+  readonly journal?: HeldBatchJournal;
   /** A caller waits until the reports are applied. */
   readonly isAwaited: boolean;
   readonly isRepair?: boolean;
@@ -243,7 +243,7 @@ export class Batches implements Feature, BatchHooks {
     batchId: string,
     reports: readonly MemberReport[],
     isAwaited: boolean,
-  ): Promise<Update & { readonly journal: Journal }> {
+  ): Promise<Update & { readonly journal: HeldBatchJournal }> {
     const id = `${batchId}:${randomText(9, 'base64url')}`;
     const { journals } = this.records;
     assertWritten([await journals.client.write(journals.creationOf(id, reports))]);
@@ -251,7 +251,7 @@ export class Batches implements Feature, BatchHooks {
   }
 
   /** Keeps other workers from repairing a journal, however long it takes to apply. Its version names its holder. */
-  #hold(id: string, reports: readonly MemberReport[], version: string): Journal {
+  #hold(id: string, reports: readonly MemberReport[], version: string): HeldBatchJournal {
     const renew = () => {
       const { put, ...write } = this.records.journals.creationOf(id, reports);
       return this.records.journals.client.write({

@@ -32,7 +32,7 @@ export type Role =
   | { readonly action: 'leave' }
   | { readonly action: 'apply'; readonly view?: BatchView };
 
-interface Journal {
+interface ListedBatchJournal {
   readonly id: string;
   readonly version: string;
   readonly reports: readonly MemberReport[];
@@ -75,9 +75,9 @@ export class Collectors {
   }
 
   /** Returns the journals of successes. They are listed last, so they include that of each process that saw the turn. */
-  async endTurn(id: string): Promise<Journal[]> {
+  async endTurn(id: string): Promise<ListedBatchJournal[]> {
     await this.#turns.deleteIf(id, NEW_VERSION);
-    const found: Journal[] = [];
+    const found: ListedBatchJournal[] = [];
     const listing = this.#batches.journals.forEach(`journals:${id}`, (journalId, { record, value }) => {
       if (record && value && areSuccesses(value))
         found.push({ id: journalId, version: record.version, reports: value });

@@ -52,7 +52,7 @@ export interface KeyedEntry {
 }
 
 /** `policies` has the `onDuplicate` of each job. It defaults to `drop`. */
-export function entriesOf(
+export function keyedEntriesOf(
   { connection, holders, nextJobs }: KeyParts,
   jobs: readonly NewJob[],
   policies: readonly OnDuplicate[],
@@ -96,7 +96,7 @@ export function entriesOf(
 }
 
 /** Returns the error with which a call is rejected before anything is stored. */
-export function problemOf(
+export function keyedPushProblemOf(
   { connection, holders, intents }: KeyParts,
   entries: readonly KeyedEntry[],
   transaction: unknown,

@@ -1,18 +1,18 @@
 // The record of one unique key. Only this file builds it, and it does no I/O. A job is in these states there:
 //
-// | State       | Stored as                    | Meaning                           | Entered by                      |
-// | ----------- | ---------------------------- | --------------------------------- | ------------------------------- |
-// | waiting     | next                         | It waits for the key or its time. | withNext, adopted, sendRefused  |
-// | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed          |
-// | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                            |
-// | placed      | next with `isPlaced`, sent   | It is queued, but may not start.  | adopted                         |
-// | replaced    | replaced                     | Its status must be cancelled.     | withNext, nextCancelled         |
-// | holding     | sent                         | It has the key until it ends.     | sendBegun, arrived, retried     |
-// | postponed   | sent, with `isPostponed`     | The same, but it may not start.   | postponed                       |
-// | last        | last                         | `find()` falls back to it.        | withLast, heldForLater          |
-// | ended       | last, with `end`             | The record expires with it.       | withEnd, nextCancelled          |
+// | State       | Stored as                    | Meaning                           | Entered by                       |
+// | ----------- | ---------------------------- | --------------------------------- | -------------------------------- |
+// | waiting     | next                         | It waits for the key or its time. | withNext, adopted, sendRefused   |
+// | sending     | next, until `sendingUntil`   | One process is pushing it.        | sendBegun, sendRenewed           |
+// | unconfirmed | next, after `sendingUntil`   | It may be in its queue.           | Time                             |
+// | placed      | next with `isPlaced`, sent   | It is queued, but may not start.  | adopted                          |
+// | replaced    | replaced                     | Its status must be cancelled.     | withNext, nextCancelled          |
+// | holding     | sent                         | It has the key until it ends.     | sendBegun, notedInQueue, retried |
+// | postponed   | sent, with `isPostponed`     | The same, but it may not start.   | postponed                        |
+// | last        | last                         | `find()` falls back to it.        | withLast, heldForLater           |
+// | ended       | last, with `end`             | The record expires with it.       | withEnd, nextCancelled           |
 //
-// A job leaves `next` by handedOver or arrived, `replaced` by advanced, `sent` by withEnd, keepingSent or retryWithdrawn, and
+// A job leaves `next` by handedOver or notedInQueue, `replaced` by advanced, `sent` by withEnd, keepingSent or retryWithdrawn, and
 // `last` by lastForgotten. A job whose key is in the backend is not in `sent`, unless it has steps.
 //
 // A replacement in an ordered group is placed: its push stores it without the backend's key, so that no later job overtakes it.
@@ -245,7 +245,7 @@ export function lastForgotten(state: KeyRecord | null, id: string): KeyRecord | 
   return state?.last?.id === id ? { ...state, last: undefined } : undefined;
 }
 
-/** A job that had its key in the backend has ended without a worker. See `arrived()` for `isSuperseded`. */
+/** A job that had its key in the backend has ended without a worker. See `notedInQueue()` for `isSuperseded`. */
 export function holderEnded(
   stored: KeyRecord | null,
   body: JobBody,
@@ -480,7 +480,7 @@ export function withSentAs(state: KeyRecord, job: SentJob): KeyRecord {
  * retried or whose key has expired. That job joins the others, so that they never run at the same time. `isSuperseded` says
  * that the job had ended before the record's last job.
  */
-export function arrived(
+export function notedInQueue(
   stored: KeyRecord | null,
   { id, body, header }: Pick<QueuedJob, 'id' | 'body' | 'header'>,
   now: number,
@@ -489,7 +489,7 @@ export function arrived(
   const before = stored ?? UNUSED_KEY;
   const state = hasNext(before, id) && !isPlacedNext(before, id) ? handedOver(before) : before;
   const { isInRecord } = keyPlacesOf({ header, body });
-  const noted = !isSuperseded && arrivesAsLast(state, body.id, isInRecord) ? withLast(state, body) : state;
+  const noted = !isSuperseded && becomesLast(state, body.id, isInRecord) ? withLast(state, body) : state;
   if (!isInRecord) return noted === before ? undefined : noted;
   const stepsSeconds = body.steps?.deadlineSeconds;
   const own = sentJobOf(state, id);
@@ -499,7 +499,7 @@ export function arrived(
   return withSentAs(state, { ...own, stepsSeconds });
 }
 
-function arrivesAsLast({ next, sent, last }: KeyRecord, id: string, isKeyInRecord: boolean): boolean {
+function becomesLast({ next, sent, last }: KeyRecord, id: string, isKeyInRecord: boolean): boolean {
   const isLastAlready = last?.id === id && last.end === undefined;
   const mayHaveLaterJob = next !== null || (sent.length > 0 && isKeyInRecord);
   return !isLastAlready && !mayHaveLaterJob;

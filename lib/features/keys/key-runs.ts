@@ -20,7 +20,6 @@ import {
 } from '../tracking/index.js';
 import type { KeyParts } from './key-entries.js';
 import {
-  arrived,
   hasNewReplacement,
   hasNext,
   jobIdOf,
@@ -30,6 +29,7 @@ import {
   keyRecordIdOf,
   type KeyView,
   nextStateOf,
+  notedInQueue,
   postponedUntil,
   type SentJob,
   withEnd,
@@ -111,7 +111,9 @@ export class KeyRuns implements Feature {
     // A job that ends without running is its key's last job too.
     const known =
       RECORD.get(delivery) ??
-      (keyPlacesOf(job).isInRecord ? undefined : await this.#arrive(job, key, await intents.readKey(key)));
+      (keyPlacesOf(job).isInRecord
+        ? undefined
+        : await this.#noteInQueue(job, key, await intents.readKey(key)));
     const end = { state, keepSeconds: tracker.records.retentionOf(job) };
     ENDED.set(
       delivery,
@@ -160,13 +162,13 @@ export class KeyRuns implements Feature {
     return discardAsReplaced(job);
   }
 
-  async #arrive(job: QueuedJob, key: string, view: KeyView): Promise<KeyView> {
+  async #noteInQueue(job: QueuedJob, key: string, view: KeyView): Promise<KeyView> {
     const { nextJobs, holders } = this.#parts;
     if (job.body.track === undefined) return view;
     const decided = await nextJobs.records.decide(
       key,
       ({ value }) => holders.isSuperseded(job.body, value),
-      (isSuperseded, { value, now }) => arrived(value, job, now, isSuperseded),
+      (isSuperseded, { value, now }) => notedInQueue(value, job, now, isSuperseded),
       view,
     );
     return decided.view;
@@ -187,7 +189,7 @@ export class KeyRuns implements Feature {
     const isPlaced = isPlacedMessage(connection, job) && !delivery.isCompleted;
     const refusal = isPlaced ? await this.#unlessPlacedHasKey(job, key, applied) : undefined;
     if (refusal !== undefined) return refusal;
-    const view = await this.#arrive(job, key, applied);
+    const view = await this.#noteInQueue(job, key, applied);
     RECORD.set(delivery, view);
     if (view.value === null || delivery.isCompleted) return undefined;
     if (isRetryOf(view.value.replacedRun, job)) return this.#giveWayToReplacement(job, key);

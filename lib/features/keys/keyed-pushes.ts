@@ -14,15 +14,15 @@ import { type CommitOptions, ignoreOutage, type OnDuplicate, type PushOutcome } 
 import { ABSENT, type Awaitable, UnreadableRecord } from '../../state/index.js';
 import {
   decideRepeats,
-  entriesOf,
   isReady,
   jobOf,
+  keyedEntriesOf,
   type KeyedEntry,
+  keyedPushProblemOf,
   type KeyParts,
   messageOf,
   offerOf,
   outcomeOfRepeating,
-  problemOf,
   readyOffersOf,
   repeatsAmong,
   shareRefusal,
@@ -121,8 +121,8 @@ export class KeyedPush {
     jobs: readonly NewJob[],
     policies: readonly OnDuplicate[] = [],
   ): Promise<readonly PushOutcome[]> {
-    const entries = entriesOf(this.#parts, jobs, policies, this.#options.transaction);
-    const error = problemOf(this.#parts, entries, this.#options.transaction);
+    const entries = keyedEntriesOf(this.#parts, jobs, policies, this.#options.transaction);
+    const error = keyedPushProblemOf(this.#parts, entries, this.#options.transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
     const until = performance.now() + (this.#isInTransaction ? REPEAT_IN_TRANSACTION_MS : REPEAT_MS);
     let open = entries.filter(({ duplicateOf }) => !duplicateOf);

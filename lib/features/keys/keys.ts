@@ -38,7 +38,6 @@ import { FoundJob } from './found-job.js';
 import { Holders } from './holders.js';
 import { Intents } from './intents.js';
 import {
-  arrived,
   clockRepaired,
   hasNext,
   heldForLater,
@@ -50,6 +49,7 @@ import {
   keyRecordIdOf,
   type KeyView,
   lastForgotten,
+  notedInQueue,
   UNUSED_KEY,
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
@@ -188,7 +188,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
     const { tracker, nextJobs } = this.#parts;
     await tracker.create([{ id: body.id, record: tracker.redacted(waitingRecord(body, queue), body) }]);
     await nextJobs.records.update(keyRecordId(queue, body.key ?? ''), (state, { now }) =>
-      arrived(state, { id: body.id, header, body }, now),
+      notedInQueue(state, { id: body.id, header, body }, now),
     );
   }
 

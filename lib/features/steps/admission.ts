@@ -14,7 +14,7 @@ import { stageOfChild } from './child-outcome.js';
 import { hasStopped, type RunView, wasForgotten } from './run-record.js';
 import type { SessionParts } from './session.js';
 import type { Steps } from './steps.js';
-import { OUTDATED, park, STATE } from './verdicts.js';
+import { OUTDATED, park, STEPS_DELIVERY } from './verdicts.js';
 
 export const CONVERTED = 'The job was pushed without steps, and continues with them.';
 
@@ -24,7 +24,7 @@ export function admit(
   delivery: HeldDelivery,
 ): Promise<Verdict | undefined> | undefined {
   const { job, definition, isCompleted } = delivery;
-  if (job.body.parent !== undefined) STATE.set(delivery, {});
+  if (job.body.parent !== undefined) STEPS_DELIVERY.set(delivery, {});
   const isPlain = job.body.steps === undefined && (definition?.steps === undefined || isCompleted);
   if (isPlain && !mayBeLateChild(delivery) && !mayHaveGainedSteps(steps, delivery)) return undefined;
   const attempt = () =>
@@ -87,7 +87,7 @@ async function admitWithSteps(
   if (hasEnded && isStaleDelivery(delivery))
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   if (job.body.steps === undefined && options !== undefined) return convert(steps, delivery, options, view);
-  STATE.set(delivery, { view, earlyJournal });
+  STEPS_DELIVERY.set(delivery, { view, earlyJournal });
   return undefined;
 }
 
@@ -131,7 +131,7 @@ async function convert(
   delivery.job = Object.assign(new QueuedJob({ ...job, body: copy, lost: job.lost ?? undefined }), {
     claim: job.claim,
   });
-  STATE.set(delivery, { view, isConverted: true });
+  STEPS_DELIVERY.set(delivery, { view, isConverted: true });
   return undefined;
 }
 

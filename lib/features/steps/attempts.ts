@@ -17,7 +17,7 @@ import { PURPOSES } from './encrypted-steps.js';
 import type { RetryGate } from './retry-gate.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
-import { failed, HIDDEN, keyOf, smallValue, type StoredStep, succeeded, valueOf } from './stored-step.js';
+import { failed, HIDDEN, smallValue, stepKeyOf, type StoredStep, succeeded, valueOf } from './stored-step.js';
 import { shownOf } from './timeline.js';
 
 /** A run record has room for 100 cursors of the first size, and ciphertext is a third larger. */
@@ -81,7 +81,7 @@ export async function makeAttempts(
         `The steps of a job can make ${MAX_ENTRIES} attempts and waits in total. Lower maxAttempts, or defer less often.`,
       );
     }
-    const isUncertain = session.journal.uncertain.has(keyOf(step)) || undefined;
+    const isUncertain = session.journal.uncertain.has(stepKeyOf(step)) || undefined;
     step = { ...step, until: undefined, blockedAt: undefined, isUncertain };
     if (work.hasUndo) await recordStart(session, step);
     step = await session.store(await attempt(session, runner, work, step));

@@ -19,7 +19,7 @@ import {
   type Tracker,
   undoneWithoutWorker,
 } from '../tracking/index.js';
-import { groupOf, hasStopped, resent, type Run, stageOfRun } from './run-record.js';
+import { hasStopped, resent, type Run, runGroupOf, stageOfRun } from './run-record.js';
 import type { StepsParts } from './stopped-jobs.js';
 import { keptTimeline } from './timeline.js';
 
@@ -186,7 +186,7 @@ export class StepsClearing implements Feature, PurgeHooks {
   async #forEachRun(queue: string, visit: (id: string, run: Run) => Promise<void>): Promise<void> {
     for (const state of this.#tracker.connection.hasStateStore ? (['parked', 'queued'] as const) : [])
       await this.#steps.parking.records.forEach(
-        groupOf(queue, state),
+        runGroupOf(queue, state),
         (id, { value }) => value && visit(id, value),
       );
   }

@@ -44,7 +44,7 @@ import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
 import { decryptStep, PURPOSES } from './encrypted-steps.js';
 import { RetryGate } from './retry-gate.js';
-import { type Arrival, type Ending, Runner } from './runner.js';
+import { type Ending, Runner, type WaitEnd } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import {
   errorOfStep,
@@ -339,7 +339,7 @@ export class HandlerSteps extends JobSteps {
     );
   }
 
-  async #waitOn(waiting: StoredStep, check: () => Arrival | undefined): Promise<StoredStep> {
+  async #waitOn(waiting: StoredStep, check: () => WaitEnd | undefined): Promise<StoredStep> {
     const { delivery, parts, keyring } = this.#session;
     const { telemetry } = parts.steps.tracker.connection;
     const step = await this.#session.store({ ...waiting, ...(await this.runner.wait(waiting, check)) });
@@ -358,7 +358,7 @@ export class HandlerSteps extends JobSteps {
     return step;
   }
 
-  #timeout({ until = Infinity }: StoredStep, result: null | undefined): Arrival | undefined {
+  #timeout({ until = Infinity }: StoredStep, result: null | undefined): WaitEnd | undefined {
     return until <= this.#session.view.now ? { ...succeeded({ result }), finishedAt: until } : undefined;
   }
 
@@ -366,7 +366,7 @@ export class HandlerSteps extends JobSteps {
   #takeSignal(
     { signals = [], until = Infinity, startedAt }: StoredStep,
     isSensitive = false,
-  ): Arrival | undefined {
+  ): WaitEnd | undefined {
     const session = this.#session;
     const signal = session
       .signalsIn(session.view.value)

@@ -1,4 +1,4 @@
-export { groupOf as runGroupOf, STEPS_PREFIX } from './run-record.js';
+export { runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';
 export * from './steps.js';

@@ -10,7 +10,7 @@ import {
   type RecordType,
 } from '../../state/index.js';
 import { type Leftovers, UNFINISHED_SECONDS } from '../tracking/index.js';
-import { type Failure, keyOf, type StoredStep } from './stored-step.js';
+import { type Failure, stepKeyOf, type StoredStep } from './stored-step.js';
 
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
@@ -64,7 +64,7 @@ export const PAGES: RecordType<Page> = {
 
 /** What the steps of one job have done. Its pages are numbered and are created once, so two workers cannot both continue it. */
 export class Journal {
-  /** By `keyOf()`. */
+  /** By `stepKeyOf()`. */
   readonly steps = new Map<string, StoredStep>();
   readonly takenSignals = new Set<string>();
   /** All children, also those from before a retry. */
@@ -135,11 +135,11 @@ export class Journal {
 
   /** Steps that finished earlier have lower places. */
   placeOf(step: StoredStep): number {
-    return this.#places.get(keyOf(step)) ?? 0;
+    return this.#places.get(stepKeyOf(step)) ?? 0;
   }
 
   undoOf({ name }: StoredStep): StoredStep | undefined {
-    return this.steps.get(keyOf({ name, type: 'undo' }));
+    return this.steps.get(stepKeyOf({ name, type: 'undo' }));
   }
 
   /** Whether a stop undoes steps, and so ends the round. */
@@ -188,7 +188,7 @@ export class Journal {
   /** The failed steps that a retry repeats. A failure that the handler went on from is kept, because later steps depend on it. */
   get unhandled(): StoredStep[] {
     const steps = [...this.steps.values()].filter(({ type }) => type !== 'undo');
-    const startOf = (step: StoredStep): number => this.#starts.get(keyOf(step)) ?? 0;
+    const startOf = (step: StoredStep): number => this.#starts.get(stepKeyOf(step)) ?? 0;
     // A child that its parent has stopped has no failure of its own, and goes on with its open steps.
     const later = steps.filter(({ state }) => state === 'succeeded' || this.failure === null);
     const lastStart = Math.max(0, ...later.map(startOf));
@@ -348,7 +348,7 @@ export class Journal {
   }
 
   #addStep(step: StoredStep): void {
-    const key = keyOf(step);
+    const key = stepKeyOf(step);
     const before = this.steps.get(key);
     if (before === undefined) this.#starts.set(key, step.after ?? this.lastPlace);
     this.steps.set(key, step);

@@ -42,13 +42,12 @@ import {
 import type { ChildOutcome } from './child-outcome.js';
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
 import {
-  arrived,
   canEndInPlace,
   type CheckFacts,
   checked,
   copied,
   ended,
-  groupOf,
+  received,
   type Handover,
   hasGuardedOutcome,
   hasStopped,
@@ -60,6 +59,7 @@ import {
   queued,
   rejected,
   type Run,
+  runGroupOf,
   runRecordType,
   type RunView,
   stageOfRun,
@@ -203,7 +203,7 @@ export class Parking {
     const message = { wake: body.steps?.wake, mayBeRetry: !isWakeUp(header) };
     const view = await this.change(id, async ({ value: run, now }) => {
       const isRetry = isAmbiguous(run, message) && retriesStoppedSteps(job, (await statuses.read(id)).value);
-      return arrived(run, message, isRetry, now);
+      return received(run, message, isRetry, now);
     });
     // If the outcome has left the history, a claim would start the job again.
     const isAfterEnd = hasGuardedOutcome(view.value) && !message.mayBeRetry;
@@ -301,7 +301,7 @@ export class Parking {
   /** Returns the number of jobs that are parked or being woken. */
   async count(queue: string): Promise<number> {
     const { client, kind } = this.records;
-    return client.store.count(kind, groupOf(queue, 'parked'));
+    return client.store.count(kind, runGroupOf(queue, 'parked'));
   }
 
   /** Returns the queues that have parked jobs. */

@@ -6,7 +6,7 @@ import type { Feature } from '../../queue/index.js';
 import { SHORT_RETRY_MS } from '../tracking/index.js';
 import { dueWithin } from './run-record.js';
 import type { SessionParts } from './session.js';
-import { STATE } from './verdicts.js';
+import { STEPS_DELIVERY } from './verdicts.js';
 
 const RECENT_MS = 60_000;
 const MAX_JOBS = 5_000;
@@ -35,7 +35,7 @@ export function replayAfterStop({ steps, worker }: SessionParts): Feature {
   worker.stopping.addEventListener('abort', () => void (scheduling = scheduleReplays()), { once: true });
   return {
     afterSettle(delivery, { action }) {
-      const state = STATE.get(delivery);
+      const state = STEPS_DELIVERY.get(delivery);
       if (state?.session === undefined) return;
       const { session, ending } = state;
       recent.delete(delivery.job.id);

@@ -1,15 +1,15 @@
 // The run of a job with steps: where that job is between its deliveries. Nothing here does I/O. A transition returns undefined
 // to leave the record as it is.
 //
-// | Stage      | The job                                        | Transitions, and the stage that each leads to              |
-// | ---------- | ---------------------------------------------- | ---------------------------------------------------------- |
-// | uncopied   | exists only as its message, which may run      | copied: queued. parked: parked                             |
-// | queued     | has a message, and a copy here                 | parked: parked. checked, resent: waking                    |
-// | parked     | exists only here, and waits                    | signalled, checked, wokenIfParked, wokenByChild: waking    |
-// | waking     | is being pushed                                | queued, arrived: queued. rejected: parked. checked: waking |
-// | stopped    | has failed or was cancelled, and has a journal | retryBegun: queued. wokenForUndos: waking. forgetting      |
-// | forgetting | has stopped, and its journal is being deleted  | as from stopped. expired: ended. A tombstone: uncopied     |
-// | ended      | is over, and its other messages are outdated   | none: the record expires                                   |
+// | Stage      | The job                                        | Transitions, and the stage that each leads to               |
+// | ---------- | ---------------------------------------------- | ----------------------------------------------------------- |
+// | uncopied   | exists only as its message, which may run      | copied: queued. parked: parked                              |
+// | queued     | has a message, and a copy here                 | parked: parked. checked, resent: waking                     |
+// | parked     | exists only here, and waits                    | signalled, checked, wokenIfParked, wokenByChild: waking     |
+// | waking     | is being pushed                                | queued, received: queued. rejected: parked. checked: waking |
+// | stopped    | has failed or was cancelled, and has a journal | retryBegun: queued. wokenForUndos: waking. forgetting       |
+// | forgetting | has stopped, and its journal is being deleted  | as from stopped. expired: ended. A tombstone: uncopied      |
+// | ended      | is over, and its other messages are outdated   | none: the record expires                                    |
 //
 // When the job's status has an outcome, `stopped()` or `ended()` applies in any stage. `lingering()` also wakes a parked job.
 import * as v from 'valibot';
@@ -159,7 +159,7 @@ export function isAmbiguous(run: Run | null, { wake, mayBeRetry }: Message): boo
 }
 
 /** A message has reached a worker. It may run if the record has its token afterwards. */
-export function arrived(run: Run | null, message: Message, isRetry: boolean, now: number): Run | undefined {
+export function received(run: Run | null, message: Message, isRetry: boolean, now: number): Run | undefined {
   const { wake, mayBeRetry } = message;
   if (run === null) return undefined;
   if (run.wake === wake) return run.state === 'waking' ? queued(run, now) : undefined;
@@ -462,7 +462,7 @@ function newToken(): string {
   return randomText(9, 'base64url');
 }
 
-export function groupOf(queue: string, state: 'parked' | 'queued'): string {
+export function runGroupOf(queue: string, state: 'parked' | 'queued'): string {
   return `steps:${state}:${queue}`;
 }
 
@@ -482,7 +482,10 @@ export function runRecordType(kind: string, looksUp = true): RecordType<Run> {
     storage({ state, job, deadlineAt, checkAt, lookup, parkedAt = 0 }) {
       if (job === undefined)
         return { expires: state === 'ended' ? { inMs: ENDED_MS } : expiryAfter(deadlineAt) };
-      const listed = { group: groupOf(job.queue, state === 'queued' ? state : 'parked'), position: parkedAt };
+      const listed = {
+        group: runGroupOf(job.queue, state === 'queued' ? state : 'parked'),
+        position: parkedAt,
+      };
       // The only copy of a job never expires, however long the workers are down.
       if (state !== 'queued') return { due: { at: checkAt }, listed };
       const at = looksUp && lookup ? Math.min(lookup.at, checkAt) : checkAt;

@@ -3,7 +3,7 @@ import { atEndOfTick } from '../../internal/time.js';
 import { LACKS_KEY } from '../../queue/index.js';
 import { POLL_MS } from '../../state/index.js';
 import { Interruption, type Session } from './session.js';
-import { keyOf, type StoredStep } from './stored-step.js';
+import { stepKeyOf, type StoredStep } from './stored-step.js';
 
 /** How a handler has ended. Only the first two mean that its promise has settled. */
 export type Ending =
@@ -12,12 +12,12 @@ export type Ending =
   | { readonly how: 'waits'; readonly steps: readonly StoredStep[] };
 
 /** The end of a wait: when it was over, and how that changes its step. */
-export type Arrival = Partial<StoredStep> & { readonly finishedAt: number };
+export type WaitEnd = Partial<StoredStep> & { readonly finishedAt: number };
 
 interface Wait {
   readonly step: StoredStep;
-  check(): Arrival | undefined;
-  resume(arrival: Arrival): void;
+  check(): WaitEnd | undefined;
+  resume(waitEnd: WaitEnd): void;
 }
 
 /** Each is a new promise, so that a suspended handler can be collected. */
@@ -100,7 +100,7 @@ export class Runner {
     task: ((stored: StoredStep | undefined) => Promise<StoredStep>) | null,
   ): Promise<StoredStep> {
     const { journal } = this.#session;
-    const stored = journal.steps.get(keyOf(id));
+    const stored = journal.steps.get(stepKeyOf(id));
     if (!this.isOpen) return this.block();
     this.#noteActivity();
     return new Promise((resolve) => {
@@ -130,7 +130,7 @@ export class Runner {
   }
 
   /** Suspends a task until `check` returns something. Meanwhile the task does not keep the job from parking. */
-  wait(step: StoredStep, check: Wait['check']): Promise<Arrival> {
+  wait(step: StoredStep, check: Wait['check']): Promise<WaitEnd> {
     return new Promise((resume) => {
       this.#waits.add({ step, check, resume });
       this.#rest();
@@ -139,9 +139,9 @@ export class Runner {
 
   /** Until the returned function is called, the handler does not await this step, and so is busy with something else. */
   expectAwait(id: Pick<StoredStep, 'name' | 'type'>): () => void {
-    this.#unawaited.add(keyOf(id));
+    this.#unawaited.add(stepKeyOf(id));
     return () => {
-      if (this.#unawaited.delete(keyOf(id))) this.#schedule();
+      if (this.#unawaited.delete(stepKeyOf(id))) this.#schedule();
     };
   }
 
@@ -185,7 +185,7 @@ export class Runner {
   #hasStopped(): boolean {
     if (this.#settled !== undefined) return true;
     if (this.#halted !== undefined) return this.#hasPendingSteps();
-    const awaitsWait = [...this.#waits].some(({ step }) => !this.#unawaited.has(keyOf(step)));
+    const awaitsWait = [...this.#waits].some(({ step }) => !this.#unawaited.has(stepKeyOf(step)));
     return (this.#isBlocked || awaitsWait) && performance.now() >= this.#activeAt + this.#lingerMs;
   }
 
@@ -205,8 +205,8 @@ export class Runner {
   #resumeWaits(): boolean {
     const over = tryDecrypt(() =>
       [...this.#waits].flatMap((wait) => {
-        const arrival = wait.check();
-        return arrival === undefined ? [] : [{ wait, arrival }];
+        const waitEnd = wait.check();
+        return waitEnd === undefined ? [] : [{ wait, waitEnd }];
       }),
     );
     // The wait whose signal or child cannot be decrypted may have won the race, so no other wait may end either.
@@ -215,10 +215,10 @@ export class Runner {
       this.halt(over);
       return false;
     }
-    for (const { wait, arrival } of over.sort((a, b) => a.arrival.finishedAt - b.arrival.finishedAt)) {
+    for (const { wait, waitEnd } of over.sort((a, b) => a.waitEnd.finishedAt - b.waitEnd.finishedAt)) {
       this.#waits.delete(wait);
       this.#busy += 1;
-      wait.resume(arrival);
+      wait.resume(waitEnd);
     }
     return over.length > 0;
   }

@@ -38,7 +38,7 @@ import {
   withoutTakenSignals,
 } from './run-record.js';
 import type { Steps } from './steps.js';
-import { HIDDEN, keyOf, type StoredStep, valueOf } from './stored-step.js';
+import { HIDDEN, stepKeyOf, type StoredStep, valueOf } from './stored-step.js';
 
 const MAX_PAGE_BYTES = 512 * 1_024;
 const MAX_CURSORS = 100;
@@ -151,8 +151,8 @@ export class Session {
   }
 
   idempotencyKeyOf(step: Pick<StoredStep, 'name' | 'type'>): string {
-    const { round } = this.journal.uncertain.get(keyOf(step)) ?? this.journal;
-    const text = `${this.delivery.job.id}:${round}:${keyOf(step)}`;
+    const { round } = this.journal.uncertain.get(stepKeyOf(step)) ?? this.journal;
+    const text = `${this.delivery.job.id}:${round}:${stepKeyOf(step)}`;
     return createHash('sha256').update(text).digest('hex').slice(0, 32);
   }
 
@@ -208,7 +208,7 @@ export class Session {
   async store(step: StoredStep): Promise<StoredStep> {
     if (step.isSensitive) this.#hide(step);
     await this.append(step);
-    return this.journal.steps.get(keyOf(step)) as StoredStep;
+    return this.journal.steps.get(stepKeyOf(step)) as StoredStep;
   }
 
   /** The entry is encrypted once, because a repeated write must have the same text. */

@@ -55,7 +55,7 @@ import {
   OUTDATED,
   park,
   requeueAfter,
-  STATE,
+  STEPS_DELIVERY,
   type StepsDelivery,
   UNDO_NEXT,
   waitForChildren,
@@ -80,14 +80,14 @@ export function phasesOfSteps(steps: Steps): Phases<WorkerFeature> {
 
 /** A tracked job that has gained steps has its claim and its key by now. Only a new message has them in its body. */
 const PARK_CONVERTED: Feature = {
-  beforeRun: (delivery) => STATE.get(delivery)?.isConverted && park(CONVERTED),
+  beforeRun: (delivery) => STEPS_DELIVERY.get(delivery)?.isConverted && park(CONVERTED),
 };
 
 function hooksBeforeTracking(parts: SessionParts): Feature {
   return {
     beforeRun: (delivery) => admit(parts, delivery),
     afterRun(delivery, verdict) {
-      const state = STATE.get(delivery);
+      const state = STEPS_DELIVERY.get(delivery);
       if (state === undefined || state.verdict !== undefined) return undefined;
       state.claim = claimOf(delivery);
       if (state.session !== undefined) return judge(state.session, state, verdict);
@@ -103,11 +103,11 @@ function hooksAfterTracking(parts: SessionParts): Feature {
   const { steps, outages } = parts;
   return {
     beforeRun(delivery) {
-      const state = STATE.get(delivery);
+      const state = STEPS_DELIVERY.get(delivery);
       return state && open(parts, delivery, state).catch((error: unknown) => requeueAfter(parts, error));
     },
     afterRun(delivery, verdict) {
-      const state = STATE.get(delivery);
+      const state = STEPS_DELIVERY.get(delivery);
       if (state?.claim === undefined || state.isConcluded) return undefined;
       const { claim } = state;
       // If the commit with the ack is not applied, the worker calls this hook again.

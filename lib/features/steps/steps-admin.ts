@@ -12,7 +12,7 @@ import type { QueueConnection } from '../../queue/index.js';
 import { PAGE, type RecordView } from '../../state/index.js';
 import type { FailedJobChanges } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
-import { groupOf } from './run-record.js';
+import { runGroupOf } from './run-record.js';
 import { Steps } from './steps.js';
 import { OWING, type StoppedJob } from './stopped-record.js';
 import { stepStatusOf } from './timeline.js';
@@ -68,7 +68,7 @@ export class StepsAdmin {
     options: WaitingJobsOptions,
   ): Promise<{ readonly jobs: readonly WaitingJob[]; readonly cursor: string | null }> {
     const { queue, limit, cursor } = parseArgument('steps.waiting()', OPTIONS, options);
-    const page = await this.#steps.parking.records.list(groupOf(queue, 'parked'), limit, cursor);
+    const page = await this.#steps.parking.records.list(runGroupOf(queue, 'parked'), limit, cursor);
     const jobs = page.views.flatMap(({ id, value: run }) => {
       if (!run?.job || !run.waits) return [];
       const waitingFor = run.waits.steps.map((step) => stepStatusOf(step));

@@ -83,7 +83,7 @@ export const STEP_NAME: Schema<string> = must(
 );
 
 /** No name has a line break, so an undo has a key of its own. */
-export function keyOf({ name, type }: Pick<ShownStep, 'name' | 'type'>): string {
+export function stepKeyOf({ name, type }: Pick<ShownStep, 'name' | 'type'>): string {
   return type === 'undo' ? `\n${name}` : name;
 }
 

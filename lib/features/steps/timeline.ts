@@ -5,7 +5,7 @@ import { claimLeftMs, isFinished, isUndoing, type StatusView } from '../tracking
 import { withPlainShown } from './encrypted-steps.js';
 import type { Journal } from './journal.js';
 import type { Run } from './run-record.js';
-import { keyOf, type ShownStep } from './stored-step.js';
+import { type ShownStep, stepKeyOf } from './stored-step.js';
 
 /** A status must also have room for a result and for arguments. */
 const MAX_KEPT_BYTES = 160 * 1_024;
@@ -88,14 +88,17 @@ function latestSteps(status: StatusView, journal: Journal, isEnding: boolean): S
   const isAtWork = record?.state === 'running' && !isEnding;
   // A step with an undo stores its start.
   const hasStarted = (step: ShownStep): boolean =>
-    step.state === 'waiting' && !step.until && journal.uncertain.has(keyOf(step));
+    step.state === 'waiting' && !step.until && journal.uncertain.has(stepKeyOf(step));
   const byKey = new Map<string, ShownStep>(
-    stored.map((step) => [keyOf(step), isAtWork && hasStarted(step) ? { ...step, state: 'running' } : step]),
+    stored.map((step) => [
+      stepKeyOf(step),
+      isAtWork && hasStarted(step) ? { ...step, state: 'running' } : step,
+    ]),
   );
   const reported = claimLeftMs(status) > 0 ? ((record?.runningSteps ?? []) as ShownStep[]) : [];
   for (const step of reported)
-    if (byKey.get(keyOf(step))?.finishedAt === undefined) byKey.set(keyOf(step), step);
-  for (const undo of journal.stuck) byKey.set(keyOf(undo), undo);
+    if (byKey.get(stepKeyOf(step))?.finishedAt === undefined) byKey.set(stepKeyOf(step), step);
+  for (const undo of journal.stuck) byKey.set(stepKeyOf(undo), undo);
   return [...byKey.values()];
 }
 

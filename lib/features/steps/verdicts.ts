@@ -48,7 +48,7 @@ export interface StepsDelivery {
   isFinal?: true;
 }
 
-export const STATE = new DeliveryData<StepsDelivery>();
+export const STEPS_DELIVERY = new DeliveryData<StepsDelivery>();
 
 export function park(reason: string, delaySeconds = 0): Verdict {
   return { action: 'park', error: new Error(reason), delaySeconds };
