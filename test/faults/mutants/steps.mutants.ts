@@ -24,7 +24,7 @@ export const stepMutants: SourceMutants = {
   }),
   'steps lose a retry of undos while the worker finishes': mutant(
     'stopped-jobs',
-    'facts.run?.job',
+    'selected.run?.job',
     '(await parking.records.read(id)).value?.job',
     test(
       'just-ended',
