@@ -14,6 +14,7 @@ import {
   MAX_MERGE_MARKS,
   METRICS_KEPT_MS,
   MINUTE_MS,
+  missingTallies,
   RECENT_MS,
   type RecentRecord,
   SLICE_MS,
@@ -58,23 +59,20 @@ export function mergedActivity(
 ): ActivityRecord {
   const periods = [...(stored?.periods ?? [])];
   const interrupted = [...(stored?.interrupted ?? [])];
-  const marks = new Map(stored?.merged.map((mark) => [mark[0], mark]));
-  for (const { worker, tallies } of all)
-    for (const tally of tallies) {
-      if (!tally.breakdown || tally.serial <= (marks.get(worker)?.[1] ?? 0)) continue;
-      // The mark moves to the end, so that the oldest ones are dropped.
-      marks.delete(worker);
-      marks.set(worker, [worker, tally.serial, now]);
-      periods.push({ ...tally.breakdown, from: tally.at, to: tally.at + SLICE_MS });
-      interrupted.push(...(tally.interrupted ?? []));
-    }
+  const { tallies, marks } = missingTallies(stored?.merged, all, (worker, { breakdown, serial }) =>
+    breakdown ? ([worker, serial, now] as const) : null,
+  );
+  for (const { at, breakdown, interrupted: runs } of tallies) {
+    if (breakdown) periods.push({ ...breakdown, from: at, to: at + SLICE_MS });
+    interrupted.push(...(runs ?? []));
+  }
   return {
     periods: joinedByAge(periodsSince(periods, now - METRICS_KEPT_MS), now),
     interrupted: interrupted
       .filter(({ at }) => at > now - DAY_MS)
       .sort((a, b) => a.at - b.at)
       .slice(-MAX_INTERRUPTED),
-    merged: [...marks.values()].filter(([, , at]) => at > now - MARK_KEPT_MS).slice(-MAX_MERGE_MARKS),
+    merged: marks.filter(([, , at]) => at > now - MARK_KEPT_MS).slice(-MAX_MERGE_MARKS),
   };
 }
 

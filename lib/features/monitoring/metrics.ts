@@ -203,21 +203,44 @@ export function sampled(stored: HourRecord | null, minute: number): HourRecord {
   return { minutes: {}, jobs: [], merged: [], ...stored, sampled: minute };
 }
 
+/** Names the last tally of a worker that a record has. */
+type MergeMark = readonly [worker: string, serial: number, ...times: number[]];
+
+/**
+ * Returns the tallies that a record lacks, and its marks once it has them. So a merge whose outcome was unknown can be repeated.
+ * `markOf` returns null for a tally that does not belong in the record.
+ */
+export function missingTallies<Mark extends MergeMark>(
+  stored: readonly Mark[] | undefined,
+  all: readonly Unmerged[],
+  markOf: (worker: string, tally: Tally) => Mark | null,
+): { tallies: Tally[]; marks: Mark[] } {
+  const marks = new Map(stored?.map((mark) => [mark[0], mark]));
+  const missing: Tally[] = [];
+  for (const { worker, tallies } of all)
+    for (const tally of tallies) {
+      const mark = markOf(worker, tally);
+      if (mark === null || tally.serial <= (marks.get(worker)?.[1] ?? 0)) continue;
+      // The mark moves to the end, so that a record with too many drops the oldest ones.
+      marks.delete(worker);
+      marks.set(worker, mark);
+      missing.push(tally);
+    }
+  return { tallies: missing, marks: [...marks.values()] };
+}
+
 /** Adds the tallies of one queue to an hour, unless it has them. It changes `stored`, which is parsed anew for each call. */
 export function mergedHour(stored: HourRecord | null, hour: number, all: readonly Unmerged[]): HourRecord {
   const { minutes = {} } = stored ?? {};
   const jobs: JobTotals = new Map(stored?.jobs);
-  const marks = new Map(stored?.merged);
-  for (const { worker, tallies } of all)
-    for (const tally of tallies) {
-      if (tally.serial <= (marks.get(worker) ?? 0) || hourOf(tally.at) !== hour) continue;
-      // The mark moves to the end, so that the oldest ones are dropped.
-      marks.delete(worker);
-      marks.set(worker, tally.serial);
-      addBucket((minutes[Math.floor(tally.at / MINUTE_MS) % 60] ??= emptyBucket()), tally.bucket);
-      for (const [name, counts] of tally.jobs) addOutcomes(totalsOf(jobs, name), counts);
-    }
-  return { ...stored, minutes, jobs: [...jobs], merged: [...marks].slice(-MAX_MERGE_MARKS) };
+  const { tallies, marks } = missingTallies(stored?.merged, all, (worker, { at, serial }) =>
+    hourOf(at) === hour ? ([worker, serial] as const) : null,
+  );
+  for (const tally of tallies) {
+    addBucket((minutes[Math.floor(tally.at / MINUTE_MS) % 60] ??= emptyBucket()), tally.bucket);
+    for (const [name, counts] of tally.jobs) addOutcomes(totalsOf(jobs, name), counts);
+  }
+  return { ...stored, minutes, jobs: [...jobs], merged: marks.slice(-MAX_MERGE_MARKS) };
 }
 
 /** Like `mergedHour()`. It also drops what is no longer recent. */
@@ -227,16 +250,15 @@ export function mergedRecent(
   now: number,
 ): RecentRecord {
   const { slices = {}, errors = [] } = stored ?? {};
-  const marks = new Map(stored?.merged.map((mark) => [mark[0], mark]));
-  for (const { worker, tallies } of all)
-    for (const { at, serial, bucket } of tallies) {
-      if (serial <= (marks.get(worker)?.[1] ?? 0)) continue;
-      marks.set(worker, [worker, serial, now]);
-      addBucket((slices[at] ??= emptyBucket()), bucket);
-    }
+  const { tallies, marks } = missingTallies(
+    stored?.merged,
+    all,
+    (worker, { serial }) => [worker, serial, now] as const,
+  );
+  for (const { at, bucket } of tallies) addBucket((slices[at] ??= emptyBucket()), bucket);
   return {
     slices: Object.fromEntries(Object.entries(slices).filter(([at]) => Number(at) > now - RECENT_MS)),
-    merged: [...marks.values()].filter(([, , at]) => at > now - RECENT_MS),
+    merged: marks.filter(([, , at]) => at > now - RECENT_MS),
     errors: latestErrors([...errors, ...all.flatMap((each) => each.errors)]),
   };
 }
