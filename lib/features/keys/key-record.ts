@@ -489,7 +489,7 @@ export function notedInQueue(
   const before = stored ?? UNUSED_KEY;
   const state = hasNext(before, id) && !isPlacedNext(before, id) ? handedOver(before) : before;
   const { isInRecord } = keyPlacesOf({ header, body });
-  const noted = !isSuperseded && becomesLast(state, body.id, isInRecord) ? withLast(state, body) : state;
+  const noted = !isSuperseded && isNewLast(state, body.id, isInRecord) ? withLast(state, body) : state;
   if (!isInRecord) return noted === before ? undefined : noted;
   const stepsSeconds = body.steps?.deadlineSeconds;
   const own = sentJobOf(state, id);
@@ -499,7 +499,7 @@ export function notedInQueue(
   return withSentAs(state, { ...own, stepsSeconds });
 }
 
-function becomesLast({ next, sent, last }: KeyRecord, id: string, isKeyInRecord: boolean): boolean {
+function isNewLast({ next, sent, last }: KeyRecord, id: string, isKeyInRecord: boolean): boolean {
   const isLastAlready = last?.id === id && last.end === undefined;
   const mayHaveLaterJob = next !== null || (sent.length > 0 && isKeyInRecord);
   return !isLastAlready && !mayHaveLaterJob;
