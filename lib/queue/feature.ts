@@ -166,11 +166,6 @@ export function byHook(features: readonly Feature[]) {
   return { beforeRun: having('beforeRun'), afterRun: having('afterRun'), afterSettle: having('afterSettle') };
 }
 
-/** How long after a rate has counted the job it may start. It is `Infinity` without a rate. */
-export function startMarginMs(features: readonly Feature[], delivery: HeldDelivery): number {
-  return Math.min(...features.map((each) => each.startMarginMs?.(delivery) ?? Infinity));
-}
-
 export type ReadRecord = (kind: string, name: string) => Promise<StateView>;
 
 /** The actions after which a job is not delivered again, and the states in which they leave it. */

@@ -336,8 +336,7 @@ export class QueueConnection implements ObservedConnection {
     const parking = this.hasStateStore ? this.parking?.count(queue).catch(leaveOut) : undefined;
     const counts = await count();
     const parked = parking && (await within(PARKED_COUNT_MS, parking).catch(leaveOut));
-    if (isPartial)
-      this.warnOnce('The counts leave out jobs between steps while the state store cannot be read.');
+    if (isPartial) this.warnOnce('The counts leave out parked jobs while the state store cannot be read.');
     return parked ? { ...counts, parked } : counts;
   }
 
