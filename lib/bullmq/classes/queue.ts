@@ -16,7 +16,7 @@ import { Job } from './public-job.js';
 import { BASE_OPTIONS, type IoredisListener } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
 import { type AdvancedRepeatOptions, QueueSchedulers } from './queue-schedulers.js';
-import { drain, inParts, removeJob, removeParentsOf } from '../jobs/remove-jobs.js';
+import { drain, applyToEach, removeJob, removeParentsOf } from '../jobs/remove-jobs.js';
 import { retryingJobs } from '../jobs/retry-jobs.js';
 import { restoreNextJob } from '../schedulers/schedulers.js';
 import type { FinishedStatus, JobProgress, JobType } from '../connection/queue-binding.js';
@@ -174,7 +174,7 @@ export class Queue<
   /** Removes the waiting and prioritized jobs, and optionally the delayed ones. */
   drain(delayed = false): Promise<void> {
     return this.withStore(async (binding) => {
-      await inParts(await drain(binding, delayed), (entry) => restoreNextJob(this, binding, entry));
+      await applyToEach(await drain(binding, delayed), (entry) => restoreNextJob(this, binding, entry));
     });
   }
 
@@ -198,7 +198,7 @@ export class Queue<
           old.map(({ nativeId }) => nativeId),
         );
       while (old.length > 0) {
-        const removed = await inParts(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(binding, entry));
+        const removed = await applyToEach(old.slice(0, JOBS_IN_TURN), (entry) => removeJob(binding, entry));
         ids.push(...removed.map(({ id }) => id));
         old.splice(0, JOBS_IN_TURN);
         if (ids.length >= 10 * JOBS_IN_TURN) place.leave();

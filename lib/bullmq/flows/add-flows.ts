@@ -12,12 +12,12 @@ import {
   type TreeMember,
 } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
-import { inParts as split, type QueueConnection } from '../../queue/index.js';
+import { inParts, type QueueConnection } from '../../queue/index.js';
 import { findJob, findNative } from '../jobs/find-jobs.js';
 import { unsupported } from '../jobs/job-options.js';
 import type { QueueBase } from '../classes/queue-base.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
-import { inParts } from '../jobs/remove-jobs.js';
+import { applyToEach } from '../jobs/remove-jobs.js';
 import { keyOf, type Label } from '../jobs/stored-job.js';
 
 export type Member = TreeMember & {
@@ -51,8 +51,8 @@ export function addingTrees(given: readonly { id: string; members: readonly Memb
       const trees = given.map(
         ({ id, members }) => new TreeToAdd(prepareTree(connection, id, members), members, bindings),
       );
-      const fresh = await inParts(trees, (tree) => tree.isNew());
-      operations = split(fresh, PART).flatMap((part) => operationsOf(connection, part));
+      const fresh = await applyToEach(trees, (tree) => tree.isNew());
+      operations = inParts(fresh, PART).flatMap((part) => operationsOf(connection, part));
     }
     for (; operations[0] !== undefined; operations.shift()) await operations[0]();
   };
@@ -99,7 +99,7 @@ class TreeToAdd {
 
   /** Returns false for a duplicate, and throws if only some of the `jobId`s are taken. */
   async isNew(): Promise<boolean> {
-    const taken = await inParts(this.#named, (member) => this.#isTaken(member));
+    const taken = await applyToEach(this.#named, (member) => this.#isTaken(member));
     // A root takes its id first, so it is looked up last.
     if (taken.length > 0 && (await this.#isTaken(this.#root))) {
       await this.#dropAsDuplicate();
@@ -118,7 +118,7 @@ class TreeToAdd {
   async takeIds(): Promise<void> {
     // The first id alone decides between two calls with the same tree.
     for (const part of [this.#named.slice(0, 1), this.#named.slice(1)])
-      this.lost ??= (await inParts(part, (member) => this.#losesId(member)))[0];
+      this.lost ??= (await applyToEach(part, (member) => this.#losesId(member)))[0];
   }
 
   announce(): void {
@@ -138,7 +138,9 @@ class TreeToAdd {
   async withdraw(connection: QueueConnection): Promise<void> {
     const dropped = { state: 'cancelled', reason: 'not-stored', retentionMs: 1 } as const;
     await connection.feature(Batches).progress.update(this.encoded.id, (batch) => ({ ...batch, ...dropped }));
-    await inParts(this.#parents, (parent) => this.#bindingOf(parent).parents.update(parent.id, () => null));
+    await applyToEach(this.#parents, (parent) =>
+      this.#bindingOf(parent).parents.update(parent.id, () => null),
+    );
     if (this.lost !== this.#root) throw conflict();
     await this.#dropAsDuplicate();
   }
@@ -146,7 +148,7 @@ class TreeToAdd {
   async #dropAsDuplicate(): Promise<void> {
     const holder = await findJob(this.#bindingOf(this.#root), this.#root.label.id);
     // The other tree may not have taken the ids of its children yet.
-    const added = await inParts([...this.members.slice(0, -1).entries()], async ([index, child]) => {
+    const added = await applyToEach([...this.members.slice(0, -1).entries()], async ([index, child]) => {
       const twin = holder && (await findNative(this.#bindingOf(child), memberIdOf(holder.nativeId, index)));
       return !(twin && twin.id === child.label.id) && !(await this.#isTaken(child));
     });

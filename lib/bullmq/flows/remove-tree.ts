@@ -5,7 +5,7 @@ import { cancelTogether, stageOfStatus, Tracker, waitingRecord } from '../../fea
 import { findNative, type JobEntry } from '../jobs/find-jobs.js';
 import { findHeld, leaveTrees } from './flow-members.js';
 import { QueueBinding } from '../connection/queue-binding.js';
-import { deleteRecords, inParts, removeJob } from '../jobs/remove-jobs.js';
+import { deleteRecords, applyToEach, removeJob } from '../jobs/remove-jobs.js';
 
 interface Found {
   readonly binding: QueueBinding;
@@ -45,7 +45,7 @@ async function withDescendants(root: Found): Promise<Found[]> {
   const bindings = new Map([[root.binding.queue, root.binding]]);
   const jobs = [root];
   const addChildren = async ({ entry: parent }: Found): Promise<void> => {
-    await inParts((await readChildren(connection, parent.nativeId)) ?? [], async ({ id, queue }) => {
+    await applyToEach((await readChildren(connection, parent.nativeId)) ?? [], async ({ id, queue }) => {
       const binding = bindings.get(queue) ?? new QueueBinding(client, queue, calls.patience);
       bindings.set(queue, binding);
       const entry = await findNative(binding, id);
@@ -55,7 +55,7 @@ async function withDescendants(root: Found): Promise<Found[]> {
   for (let searched = 0; searched < jobs.length;) {
     const parents = jobs.slice(searched).filter(({ entry }) => entry.label.flow?.isParent);
     searched = jobs.length;
-    await inParts(parents, addChildren);
+    await applyToEach(parents, addChildren);
   }
   return jobs;
 }
@@ -74,7 +74,7 @@ async function cleanUp(root: QueueBinding, jobs: readonly Found[]): Promise<void
   const idsOf = (some: readonly Found[]) => some.map(({ entry }) => entry.nativeId);
   const isCancelled = async ({ entry }: Found) =>
     stageOfStatus((await statuses.read(entry.nativeId)).value) === 'dequeuing';
-  const cancelled = await calls.outlast(() => inParts(jobs, isCancelled));
+  const cancelled = await calls.outlast(() => applyToEach(jobs, isCancelled));
   const pushed = cancelled.filter((job) => !isHeld(job));
   const neverPushed = await calls.outlast(() => leaveTrees(root, idsOf(jobs.filter(isHeld)), idsOf(pushed)));
   const isDequeued = async ({ binding, entry: { nativeId } }: Found) =>
@@ -82,14 +82,14 @@ async function cleanUp(root: QueueBinding, jobs: readonly Found[]): Promise<void
     (await calls.outlast(() => binding.browser?.removeJob(binding.queue, nativeId, 'newest')));
   // A cancelled job that has reached a worker keeps its status, and that worker drops it.
   const direct = cancelled.filter((job) => !isHeld(job) || neverPushed.has(job.entry.nativeId));
-  await inParts(await inParts(direct, isDequeued), ({ binding, entry }) =>
+  await applyToEach(await applyToEach(direct, isDequeued), ({ binding, entry }) =>
     calls.outlast(async () => {
       await statuses.dequeued(entry.nativeId);
       await deleteRecords(binding, entry, 'cancelled');
     }),
   );
   const handled = new Set(direct);
-  await inParts(
+  await applyToEach(
     jobs.filter((job) => !handled.has(job)),
     (job) => calls.outlast(() => removeAlone(job)),
   );

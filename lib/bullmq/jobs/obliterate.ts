@@ -8,7 +8,7 @@ import { failsParent, isUnprocessed } from '../classes/flow-children.js';
 import { firstJobs, jobsInStates, QUEUED } from './list-jobs.js';
 import type { QueueBase } from '../classes/queue-base.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
-import { deleteRecords, drain, inParts, removeJob, removeParentsOf } from './remove-jobs.js';
+import { deleteRecords, drain, applyToEach, removeJob, removeParentsOf } from './remove-jobs.js';
 import { removeTree } from '../flows/remove-tree.js';
 import { listSchedulers, removeScheduler } from '../schedulers/schedulers.js';
 import { reportsOf } from '../running/worker-report.js';
@@ -20,17 +20,17 @@ export async function obliterate(owner: QueueBase, binding: QueueBinding, force:
   if (pauses) await client.admin.pause(queue).then(() => owner.emit('paused'));
   if (!force && (await firstJobs(binding, 'active', 1, true)).length > 0)
     throw new Error('Cannot obliterate queue with active jobs');
-  await inParts(await listSchedulers(owner, binding), ({ key }) => removeScheduler(binding, key));
+  await applyToEach(await listSchedulers(owner, binding), ({ key }) => removeScheduler(binding, key));
   await binding.successors.trim(queue, 0);
   await removeParents(binding);
   await drain(binding, true);
   const left = await jobsInStates(binding, QUEUED, { start: 0, end: -1, isAscending: true });
-  await inParts(left, (entry) => takeFromWorker(binding, entry));
+  await applyToEach(left, (entry) => takeFromWorker(binding, entry));
   // An attempt may have ended in the meantime, and its job then waits for a retry.
   if (left.length > 0) await drain(binding, true);
   // A parent in another queue must not wait for a failed child that is gone.
   const failed = await firstJobs(binding, 'failed', Infinity, false, ({ label }) => Boolean(label.flow));
-  await inParts(failed, (entry) => removeJob(binding, entry));
+  await applyToEach(failed, (entry) => removeJob(binding, entry));
   await deleteRest(binding);
   if ((await client.admin.limits(queue)).override) await client.admin.resetLimits(queue);
   if (pauses) await client.admin.resume(queue);
@@ -45,10 +45,13 @@ async function removeParents(binding: QueueBinding): Promise<void> {
       if (queue === binding.queue && state !== 'held') leaving.push(id);
     return !children.some(isUnprocessed) || children.some(failsParent);
   };
-  const released = await inParts(await firstJobs(binding, 'waiting-children', Infinity, true), isReleased);
+  const released = await applyToEach(
+    await firstJobs(binding, 'waiting-children', Infinity, true),
+    isReleased,
+  );
   await removeParentsOf(binding, leaving);
   // Another process is about to push these, so only their statuses can stop them.
-  await inParts(released, (entry) => removeTree(binding, entry, false));
+  await applyToEach(released, (entry) => removeTree(binding, entry, false));
 }
 
 /** Removes an active or stalled job. Its processor goes on, but the outcome is lost. */

@@ -41,8 +41,8 @@ const EXACT_COUNT = 1_000;
 const LEFTOVERS_MS = 1_000;
 const UNLESS_ACTIVE: Cancellation = { isCurrent: (status) => Promise.resolve(claimLeftMs(status) === 0) };
 
-/** Returns the items for which `work` gave true. */
-export async function inParts<Item>(
+/** Calls `work` for each item, a limited number at a time. Returns the items for which it has returned true. */
+export async function applyToEach<Item>(
   items: readonly Item[],
   work: (item: Item) => Promise<unknown>,
 ): Promise<Item[]> {
@@ -177,7 +177,7 @@ export async function removeParentsOf(binding: QueueBinding, childIds: readonly 
     const entries = parents
       .filter(({ id }) => removed.has(id))
       .map((body) => entryOfBody(body, 'waiting-children'));
-    await inParts(entries, (entry) => deleteRecords(binding, entry, 'cancelled'));
+    await applyToEach(entries, (entry) => deleteRecords(binding, entry, 'cancelled'));
   });
 }
 
@@ -197,7 +197,7 @@ export async function drain(binding: QueueBinding, includesDelayed: boolean): Pr
       binding,
       tracked.map(({ nativeId }) => nativeId),
     );
-    await inParts(tracked, (entry) => removeJob(binding, entry));
+    await applyToEach(tracked, (entry) => removeJob(binding, entry));
     return [];
   }
   // The clearing also removes children that were added after the list, and their parents must not run without them.
@@ -211,7 +211,7 @@ export async function drain(binding: QueueBinding, includesDelayed: boolean): Pr
     if (((await binding.statuses.read(entry.nativeId)).value?.state ?? 'cancelled') !== 'cancelled') return;
     await Promise.all([deleteRecords(binding, entry, 'cancelled'), releaseOriginal(binding, entry)]);
   };
-  await binding.calls.outlast(() => inParts(tracked, forget));
+  await binding.calls.outlast(() => applyToEach(tracked, forget));
   return tracked.filter(({ label }) => label.scheduler);
 }
 
@@ -294,8 +294,8 @@ export class Retention {
       .flatMap((view) => entryOfStatus(view.id, view) ?? [])
       .filter((entry) => entry.state === state);
     if (isIndexed)
-      await inParts(old, ({ nativeId }) => binding.connection.feature(Batches).dropFailed(nativeId));
-    await inParts(old, (entry) =>
+      await applyToEach(old, ({ nativeId }) => binding.connection.feature(Batches).dropFailed(nativeId));
+    await applyToEach(old, (entry) =>
       isIndexed ? deleteRecords(binding, entry, state) : deleteJob(binding, entry),
     );
   }
@@ -309,6 +309,6 @@ export class Retention {
       end: count + MAX_TRIMMED - 1,
       isAscending: false,
     });
-    await inParts(excess, (entry) => deleteJob(this.#binding, entry));
+    await applyToEach(excess, (entry) => deleteJob(this.#binding, entry));
   }
 }
