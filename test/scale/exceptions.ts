@@ -107,5 +107,8 @@ export const NOT_RUN: Record<string, string[]> = {
     'state/findNames',
   ],
   'It runs only for unreadable timers, and finds each by its key.': ['state/postpone', 'lua/state/postpone'],
+  'It runs for a duplicate or a removal, and reads one entry for each key that it is given.': [
+    'lua/keyHolders',
+  ],
   'It keeps the limits of a broker in one record.': ['lua/state/acquire'],
 };
