@@ -97,6 +97,7 @@ export class KeyRuns implements Feature {
     const { nextJobs } = this.#parts;
     // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
     const known = (ack || !keyPlacesOf(job).isInBackend) && ENDED.get(delivery);
+    // A released job has not ended, so its record is always read again.
     const view = known || (await nextJobs.records.read(key));
     if (beforeAttempt && hasNewReplacement(view.value, beforeAttempt.value))
       await this.#removeReleased(job, key);

@@ -1,4 +1,4 @@
-// The entry point for cancelling a tracked job. No code outside tracking builds or writes the status `cancelled`.
+// The entry point for cancelling a tracked job. No code outside tracking cancels a status by itself.
 //
 // `cancelStatus()` only writes the status, if the caller's condition holds in the same update. These features call it:
 //
@@ -20,6 +20,7 @@
 // | ----------------------- | ----------------------------------------------------------- | ------------------------------------------ |
 // | `cancelTracked()`       | Stops a running job too, removes it and notifies features   | `cancel()`, parents, BullMQ's `remove()`   |
 // | `cancelUnlessRunning()` | Spares a running job, and can remove a waiting one          | Unique keys, debouncing, schedules         |
+// | `cancelUnclaimed()`     | Spares a running job, and lets its steps learn of the write | The row above, and `admin.browse.remove()` |
 // | `cancelTogether()`      | Cancels several jobs in one commit                          | BullMQ's `remove()` of a flow              |
 // | `cancellingCommitOf()`  | Removes the job in a commit of the caller                   | A push that replaces the holder of its key |
 //
