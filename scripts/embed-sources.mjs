@@ -123,6 +123,12 @@ function sectionsOf(folder) {
   return sections;
 }
 
+/** Matches a comment that begins with `if`, some dialects or a variant, and a colon. Its text is used only for those. */
+const CONDITIONAL = /\/\*if ([a-z ]+):\s([\s\S]*?)\*\//g;
+
+const someOf = (names) => `(${names.join('|')})( (${names.join('|')}))*`;
+const KNOWN_CONDITION = new RegExp(`^(${someOf(DIALECTS)}|${someOf(VARIANTS)})$`);
+
 const sqlParts = sectionsOf(target);
 
 /** Returns the only statement of a section, with each `@include name` replaced by that section of parts.sql. */
@@ -131,15 +137,18 @@ function statementOf(name, { file, text }) {
     if (!sqlParts.has(part)) throw new Error(`${file}: ${name} includes ${part}, which is not in parts.sql.`);
     return sqlParts.get(part).text;
   });
+  for (const [, condition] of whole.matchAll(CONDITIONAL)) {
+    if (KNOWN_CONDITION.test(condition)) continue;
+    throw new Error(
+      `${file}: ${name} has the condition "${condition}". Use names of DIALECTS, or of VARIANTS.`,
+    );
+  }
   const found = statementsOf(whole);
   if (found.length === 1) return found[0];
   throw new Error(
     `${file}: ${name} has ${found.length} statements. Each "-- name:" line must be followed by exactly one.`,
   );
 }
-
-/** Matches a comment that begins with `if`, some dialects or a variant, and a colon. Its text is used only for those. */
-const CONDITIONAL = /\/\*if ([a-z ]+):\s([\s\S]*?)\*\//g;
 
 /** Replaces named parameters (`:queue`) with the dialect's placeholders, and returns the names in binding order. */
 function compile(dialect, statement, variants) {
