@@ -142,7 +142,14 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'postgresql counts the transitions of a retried job from the start': {
-    patches: [inOwnFailedJobs('retryOneFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
+    patches: [
+      {
+        file: 'lib/backends/sql/parts.sql',
+        statement: 'requeueFailed',
+        find: 'kinetis_next_serial(), 0, 0, 0',
+        replace: '0, 0, 0, 0',
+      },
+    ],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
   'postgresql keeps the row of a job that it gives up on': {
