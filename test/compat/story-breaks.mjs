@@ -148,7 +148,7 @@ export const STORY_BREAKS = [
   ),
   storedBy040('lost failing owners of keys', renamed('isFailing'), 'keysOfFailingJobs', 'the joined job'),
   storedBy040('lost jobs that wait for keys', renamedTimer('key'), 'keysOfUndoingJobs', VIEWS),
-  storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'a duplicate'),
+  storedBy040('lost owners of keys', renamed('sent'), 'keysOfDebtors', 'The record "kinetis:key:'),
   storedBy040('lost expiries of keys', renamed('startsBy'), 'keysOfExpiredJobs', 'the freed key', BROKER),
   storedBy040(
     'lost duplicates in transactions',
