@@ -15,7 +15,7 @@ const CORE = [...FEATURE, 'features', 'api', 'events', ...NEST];
  * the longest matching path. An entry point that is not listed may import any layer.
  */
 const LAYERS = {
-  internal: [],
+  internal: ['semver'],
   contract: ['encryption/option.ts'],
   jobs: ['contract', 'acorn', ...NEST],
   events: ['contract', ...NEST],
@@ -50,7 +50,7 @@ const LAYERS = {
   health: [...CORE, 'module', '@nestjs/terminus'],
   'bull-board': [...CORE, 'module', '@bull-board/api'],
   dashboard: CORE,
-  cli: [...CORE, 'module', 'dashboard', 'bullmq', 'backends/redis', 'jiti', 'typescript'],
+  cli: [...CORE, 'module', 'dashboard', 'bullmq', 'backends/redis', 'jiti', 'string-width', 'typescript'],
   bullmq: [...CORE, 'module', 'backends/redis', 'cron-parser'],
   testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],

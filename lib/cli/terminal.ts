@@ -1,3 +1,4 @@
+import stringWidth from 'string-width';
 import { printable, printableJson } from '../internal/describe.js';
 import { UNKNOWN } from '../internal/format.js';
 import { quoted } from '../module/connections.js';
@@ -75,23 +76,14 @@ export class Terminal {
 export function formatTable(table: readonly (readonly string[])[], numeric: readonly string[] = []): string {
   const rows = table.map((cells) => cells.map((cell) => printable(cell)));
   const [titles = []] = rows;
-  const widths = titles.map((_, column) => Math.max(...rows.map((cells) => widthOf(cells[column] ?? ''))));
+  const widths = titles.map((_, column) =>
+    Math.max(...rows.map((cells) => stringWidth(cells[column] ?? ''))),
+  );
   const pad = (cell: string, column: number): string => {
-    const width = (widths[column] ?? 0) + cell.length - widthOf(cell);
+    const width = (widths[column] ?? 0) + cell.length - stringWidth(cell);
     return numeric.includes(titles[column] ?? '') ? cell.padStart(width) : cell.padEnd(width);
   };
   return rows.map((cells) => cells.map(pad).join('  ').trimEnd()).join('\n');
-}
-
-/** East Asian characters and emoji take two columns of a terminal. */
-const WIDE = /[\p{sc=Han}\p{sc=Hangul}\u3000-\u30FF\uFF01-\uFF60\p{Emoji_Presentation}]|\uFE0F/u;
-
-function widthOf(text: string): number {
-  if (/^[ -~]*$/.test(text)) return text.length;
-  return [...new Intl.Segmenter().segment(text)].reduce(
-    (sum, { segment }) => sum + (WIDE.test(segment) ? 2 : 1),
-    0,
-  );
 }
 
 /** Prints one field per line, with the values aligned. */

@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { coerce, satisfies } from 'semver';
 
 /**
  * An optional peer dependency. Its range in package.json accepts any version, so that a package which the queue does not
@@ -9,7 +10,7 @@ import { fileURLToPath } from 'node:url';
  */
 export interface Peer {
   readonly name: string;
-  /** Ranges that start with `^`, `~` or `>=`, joined by `||`, oldest first. For example `^5.3 || ^6`. */
+  /** A semver range, with the newest alternative last. For example `^5.3 || ^6`. */
   readonly supported: string;
   /** Begins the error message, such as "redis()". */
   readonly neededBy: string;
@@ -48,20 +49,8 @@ function installCommand({ name, supported }: Peer): string {
 }
 
 /** A prerelease counts as the release that it leads to. */
-export function isInRange(version: string, ranges: string): boolean {
-  const installed = numbersOf(version);
-  return ranges.split('||').some((range) => {
-    const lowest = numbersOf(range);
-    const differs = lowest.findIndex((number, index) => number !== installed[index]);
-    if (differs === -1) return true;
-    // The number of leading positions that must be equal.
-    const fixed = range.includes('>=') ? 0 : range.includes('~') || lowest[0] === 0 ? 2 : 1;
-    return differs >= fixed && (installed[differs] ?? 0) > (lowest[differs] ?? 0);
-  });
-}
-
-function numbersOf(version: string): number[] {
-  return /\d+(\.\d+)*/.exec(version)?.[0].split('.').map(Number) ?? [];
+export function isInRange(version: string, range: string): boolean {
+  return satisfies(coerce(version) ?? version, range);
 }
 
 /**

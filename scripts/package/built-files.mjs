@@ -96,10 +96,13 @@ function staticImports(text) {
 }
 
 function allowedStatically(entry, required, optional) {
-  if (['sql', 'redis', 'rabbitmq', 'sqs'].includes(entry)) return ['valibot'];
+  if (['sql', 'redis', 'rabbitmq', 'sqs'].includes(entry)) return ['valibot', 'semver'];
   // An application imports it before the instrumentation has patched Nest.
-  if (entry === 'opentelemetry') return ['valibot', '@opentelemetry/api'];
-  return ['health', 'bull-board', 'event-emitter'].includes(entry) ? [...required, ...optional] : required;
+  if (entry === 'opentelemetry') return ['valibot', 'semver', '@opentelemetry/api'];
+  if (entry === 'cli/bin') return required;
+  // string-width is only an ES module, which Jest would have to transform.
+  const loadable = required.filter((name) => name !== 'string-width');
+  return ['health', 'bull-board', 'event-emitter'].includes(entry) ? [...loadable, ...optional] : loadable;
 }
 
 /**

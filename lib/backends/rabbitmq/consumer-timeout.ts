@@ -8,6 +8,7 @@
 // | 4.3, classic  | Rejected from 4.3.2 on. These queues have no timeout           | Not sent                 |
 // | 4.3, quorum   | From 4.3.2 on, a redeclaration must match the existing queue   | Applies to every queue   |
 import type { ChannelModel } from 'amqplib';
+import { isInRange } from '../../internal/peer.js';
 import { brokerText, PRECONDITION_FAILED, replyCodeOf } from './errors.js';
 
 const ARGUMENT = 'x-consumer-timeout';
@@ -19,8 +20,7 @@ export const CONSUMER_TIMEOUT = { [ARGUMENT]: 7 * 24 * 60 * 60 * 1_000 } as cons
  * no longer open the queue.
  */
 export function takesQueueTimeout({ connection }: ChannelModel): boolean {
-  const [major = 0, minor = 0] = String(connection.serverProperties.version).split('.').map(Number);
-  return !(major > 4 || (major === 4 && minor >= 3));
+  return !isInRange(String(connection.serverProperties.version), '>=4.3');
 }
 
 export function withoutTimeout(args: Readonly<Record<string, unknown>>): Record<string, unknown> {
