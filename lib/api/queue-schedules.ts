@@ -1,4 +1,3 @@
-import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import {
   aheadOf,
@@ -30,6 +29,7 @@ import {
 } from '../features/schedules/index.js';
 import { Tracker } from '../features/tracking/index.js';
 import { formatCount } from '../internal/format.js';
+import { strictOptions } from '../internal/options.js';
 import type { InCall, PushableJob, Usage } from '../jobs/index.js';
 import { errorText, newId, type QueueConnection } from '../queue/index.js';
 import { PAGE, type StateView } from '../state/index.js';
@@ -104,7 +104,7 @@ export function describeMissed({ missed, hasMissedMore }: NonNullable<Schedule['
   return `${hasMissedMore ? 'more than ' : ''}${formatCount(missed)} due time${missed === 1 ? '' : 's'}`;
 }
 
-const LIST_OPTIONS = v.object(PAGE);
+const LIST_OPTIONS = strictOptions(PAGE);
 
 /**
  * Manages the schedules of one connection, from any process. Injecting it throws `QueueConfigurationException` if the

@@ -7,11 +7,9 @@ import {
   isCompleted,
   JOB_ID,
   type JobState,
-  LIMIT,
   MAX_FAILED_SCAN,
   NAME,
   parseArgument,
-  plainObject,
   type QueuedJob,
   QueueNotAdministrableException,
   type RetryAllResult,
@@ -22,9 +20,9 @@ import {
 import { type Keyring, NO_KEYS, withOpenedArguments } from '../encryption/index.js';
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
-import { nearMiss } from '../internal/near-miss.js';
 import { oneOf, strictOptions } from '../internal/options.js';
 import { deletionOptions, jobIn, type QueueConnection, timeAgo } from '../queue/index.js';
+import { PAGE } from '../state/index.js';
 import {
   BULK_OPTIONS,
   type BulkOptions,
@@ -119,15 +117,14 @@ export interface BrowseOptions {
 
 type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
 
-const PAGE_SIZE = v.optional(LIMIT, 50);
-const FILTER = v.optional(strictOptions(JOB_FILTER), {});
+const QUEUE = { queue: v.optional(NAME) };
+const QUEUE_OPTION = strictOptions(QUEUE);
+const LIST_OPTIONS = strictOptions({ ...QUEUE, ...PAGE, filter: v.optional(strictOptions(JOB_FILTER), {}) });
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
-const FLUSH_OPTIONS = deletionOptions({ queue: v.optional(NAME) });
-/** A program may pass any object that has a `queue`. Only keys that look like another filter must be known. */
-const FILTER_KEY = /^(older|newer|(max|min)?age|before|after|since|until|days|grace|state|status)/i;
-const BROWSE_QUERY = v.object({
+const FLUSH_OPTIONS = deletionOptions(QUEUE);
+const BROWSE_QUERY = strictOptions({
   queue: NAME,
-  limit: PAGE_SIZE,
+  ...PAGE,
   state: v.optional(oneOf('ready', 'delayed', 'reserved'), 'ready'),
 });
 
@@ -154,10 +151,8 @@ export class FailedJobs {
 
   /** Returns a page, newest first, or oldest first if the backend scans. `cursor` is null on the last page. */
   async list(options: FailedJobsListOptions = {}): Promise<Page<FailedJob>> {
-    const { queue, cursor } = options;
-    const limit = parseArgument('failed.list(): limit', PAGE_SIZE, options.limit);
+    const { queue, limit, cursor, filter } = parseArgument('failed.list()', LIST_OPTIONS, options);
     this.#checkQueue('failed.list()', queue);
-    const filter = parseArgument('failed.list(): filter', FILTER, options.filter);
     if (hasTerms(filter)) {
       const summarizer = new Summarizer(this.#viewer, filter.showArgs);
       const sources = new Map([['failed', failedSource(this.#backend, queue)]]);
@@ -186,8 +181,8 @@ export class FailedJobs {
   }
 
   /** Returns a failed job, or null if there is none with this id. */
-  async find(id: string, { queue }: FailedJobsFilter = {}): Promise<FailedJob | null> {
-    this.#checkJob('failed.find()', id, queue);
+  async find(id: string, options: FailedJobsFilter = {}): Promise<FailedJob | null> {
+    const queue = this.#queueOfJob('failed.find()', id, options);
     const stored = await this.#backend.findFailed(id, queue);
     return stored === null ? null : failedJobOf(stored, this.#viewer.keyring);
   }
@@ -196,36 +191,27 @@ export class FailedJobs {
    * Moves a job back to its queue and resets its attempts. If another job now has its unique key, the job stays failed
    * and the outcome is `duplicate`.
    */
-  async retry(id: string, { queue }: FailedJobsFilter = {}): Promise<RetryOutcome> {
-    this.#checkJob('failed.retry()', id, queue);
+  async retry(id: string, options: FailedJobsFilter = {}): Promise<RetryOutcome> {
+    const queue = this.#queueOfJob('failed.retry()', id, options);
     return this.#changes.retryFailed(id, queue);
   }
 
   /** Retries all failed jobs, or those of one queue. */
-  async retryAll({ queue }: FailedJobsFilter = {}): Promise<RetryAllResult> {
+  async retryAll(options: FailedJobsFilter = {}): Promise<RetryAllResult> {
+    const { queue } = parseArgument('failed.retryAll()', QUEUE_OPTION, options);
     this.#checkQueue('failed.retryAll()', queue);
     return this.#changes.retryAllFailed(queue);
   }
 
   /** Deletes a failed job. Returns false if there is none with this id. */
-  async forget(id: string, { queue }: FailedJobsFilter = {}): Promise<boolean> {
-    this.#checkJob('failed.forget()', id, queue);
+  async forget(id: string, options: FailedJobsFilter = {}): Promise<boolean> {
+    const queue = this.#queueOfJob('failed.forget()', id, options);
     return this.#changes.forgetFailed(id, queue);
   }
 
   /** Deletes all failed jobs, or those that match the options. Returns how many it deleted. */
   async flush(options: FailedJobsFlushOptions = {}): Promise<number> {
-    const isPlain =
-      v.is(plainObject('options'), options as unknown) &&
-      !('olderThanSeconds' in options) &&
-      !Object.keys(options).some(
-        (key) => FILTER_KEY.test(key) || nearMiss(key, ['queue', 'olderThanSeconds']),
-      );
-    const { queue, olderThanSeconds } = parseArgument(
-      'failed.flush()',
-      FLUSH_OPTIONS,
-      isPlain ? { queue: options.queue } : options,
-    );
+    const { queue, olderThanSeconds } = parseArgument('failed.flush()', FLUSH_OPTIONS, options);
     this.#checkQueue('failed.flush()', queue);
     if (olderThanSeconds === undefined) return this.#changes.flushFailed(queue);
     if (this.#changes.flushFailedBefore !== undefined)
@@ -268,13 +254,14 @@ export class FailedJobs {
     return this.#backend.capabilities.failedJobs === 'scan';
   }
 
-  #checkJob(call: string, id: string, queue: string | undefined): void {
+  #queueOfJob(call: string, id: string, options: FailedJobsFilter): string | undefined {
     parseArgument(`${call}: id`, JOB_ID, id);
+    const { queue } = parseArgument(call, QUEUE_OPTION, options);
     this.#checkQueue(call, queue);
+    return queue;
   }
 
   #checkQueue(call: string, queue: string | undefined): void {
-    parseArgument(`${call}: queue`, v.optional(NAME), queue);
     if (queue !== undefined || !this.#scans) return;
     throw new InvalidQueueArgumentException(
       `${call}: queue is required, because the backend "${this.#backend.driver}" reads the failed jobs of one queue ` +
@@ -301,8 +288,7 @@ export class JobBrowser {
 
   /** Returns a page of jobs in queue order. `cursor` is null on the last page. */
   async list(options: BrowseOptions): Promise<Page<BrowsedJob>> {
-    const { queue, state, limit, cursor } = options;
-    const query = parseArgument('browse.list()', BROWSE_QUERY, { queue, state, limit });
+    const { cursor, ...query } = parseArgument('browse.list()', BROWSE_QUERY, options);
     const page = await this.#backend.listJobs(cursor === undefined ? query : { ...query, cursor });
     return { jobs: page.jobs.map((job) => browsedJobOf(job, this.#keyring)), cursor: page.cursor };
   }

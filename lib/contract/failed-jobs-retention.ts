@@ -50,7 +50,7 @@ function falseOr<Limits extends v.GenericSchema>(limits: Limits) {
 }
 
 const retentionWith = (defaultCount: number) =>
-  v.object({
+  strictOptions({
     maxAgeSeconds: v.optional(MAX_AGE, 30 * 24 * 3_600),
     maxCount: v.optional(MAX_COUNT, defaultCount),
     queues: v.optional(

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { ENCRYPTION, type EncryptionOptions, rejectMisspeltEncryption } from '../encryption/option.js';
+import { ENCRYPTION, type EncryptionOptions } from '../encryption/option.js';
 import {
   BOOLEAN,
   type EntriesOf,
@@ -9,6 +9,7 @@ import {
   type Schema,
   strictOptions,
 } from '../internal/options.js';
+import { SQL_ONLY } from './advice.js';
 import type { Capabilities } from './capabilities.js';
 import { byQueue, isName, NAME, POSITIVE_SECONDS } from './checks.js';
 import { QueueConfigurationException } from './exceptions.js';
@@ -62,7 +63,7 @@ export interface FeatureOptions {
   readonly encryption?: EncryptionOptions | undefined;
 }
 
-export { type EncryptionOptions, rejectMisspeltEncryption };
+export { type EncryptionOptions };
 
 /** The retention of finished tracked jobs. */
 export interface HistoryOptions {
@@ -107,7 +108,6 @@ const HISTORY_COUNT = must(
   v.union([v.literal(Infinity), integer(1)]),
 );
 
-/** Spread these into the options schema of a backend. */
 export const FEATURE_OPTIONS = {
   stateStore: v.optional(
     must('true, false or the name of a connection', v.union([v.boolean(), NAME])),
@@ -119,7 +119,7 @@ export const FEATURE_OPTIONS = {
   monitoring: v.optional(BOOLEAN, false),
   appVersion: v.optional(must('a string of at most 100 characters', v.pipe(v.string(), v.maxLength(100)))),
   history: v.optional(
-    v.object({
+    strictOptions({
       maxAgeSeconds: v.optional(POSITIVE_SECONDS, 24 * 3_600),
       maxCount: v.optional(HISTORY_COUNT),
       queues: v.optional(
@@ -136,14 +136,22 @@ export const FEATURE_OPTIONS = {
   encryption: v.optional(ENCRYPTION),
 } satisfies EntriesOf<FeatureOptions>;
 
-export const FEATURE_SETTINGS = v.object(FEATURE_OPTIONS);
+export const FEATURE_SETTINGS = strictOptions(FEATURE_OPTIONS);
+
+/** The schema of a backend function's options: its own and those of the features. */
+export function backendOptions<const Entries extends v.ObjectEntries>(own: Entries) {
+  const adviceFor = (key: string): string | undefined => (key === 'inbox' ? SQL_ONLY.inbox : undefined);
+  return strictOptions({ ...own, ...FEATURE_OPTIONS }, { adviceFor });
+}
+
+/** Use it with `satisfies`, so that `backendOptions()` lacks none of a backend's own options. */
+export type OwnEntriesOf<Options> = EntriesOf<Omit<Options, keyof FeatureOptions>>;
 
 /** `FeatureOptions` with their defaults. */
 export type FeatureSettings = v.InferOutput<typeof FEATURE_SETTINGS>;
 
 /** Validates the options of a backend function, or the `featureOptions` of a custom backend. */
 export function parseBackendOptions<Output>(owner: string, schema: Schema<Output>, options: unknown): Output {
-  rejectMisspeltEncryption(owner, options, QueueConfigurationException);
   return parseOptions(owner, schema, options, QueueConfigurationException);
 }
 
@@ -156,7 +164,7 @@ export function withFeatures<Backend extends { readonly capabilities: Capabiliti
   options: FeatureOptions,
 ): Backend {
   GIVEN_FEATURES.set(backend, options);
-  const featureOptions = v.parse(FEATURE_SETTINGS, options);
+  const featureOptions = v.parse(v.object(FEATURE_OPTIONS), options);
   if (featureOptions.monitoring && options.stateStore === undefined && backend.capabilities.stateStore)
     featureOptions.stateStore = true;
   return Object.assign(backend, { featureOptions });

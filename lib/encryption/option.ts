@@ -1,8 +1,7 @@
 // The option `encryption`. The contract imports this file, so it must not import the contract.
 import * as v from 'valibot';
 import { describeType } from '../internal/describe.js';
-import { nearMiss } from '../internal/near-miss.js';
-import { must, type Schema } from '../internal/options.js';
+import { must, type Schema, strictOptions } from '../internal/options.js';
 
 /**
  * Encrypts sensitive arguments, results that contain them, and all values of jobs with steps, before they are stored.
@@ -60,22 +59,6 @@ export const ENCRYPTION: Schema<{ readonly keys: readonly string[] }> = v.pipe(
     ),
     { secret: true, advice: 'Put the keys into an array named `keys`.' },
   ),
-  v.object({ keys: ENCRYPTION_KEYS }),
+  strictOptions({ keys: ENCRYPTION_KEYS }),
   v.transform(({ keys }) => Object.defineProperty({ keys }, 'keys', { enumerable: false })),
 );
-
-/** Throws for an unknown option that was probably meant as `encryption`. A warning would leave the secrets unencrypted. */
-export function rejectMisspeltEncryption(
-  owner: string,
-  options: unknown,
-  Exception: new (message: string) => Error,
-): void {
-  for (const name of Object.keys(options ?? {})) {
-    const isNear = /crypt/i.test(name) || nearMiss(name.toLowerCase(), ['encryption']) !== null;
-    if (isNear && name !== 'encryption') {
-      throw new Exception(
-        `${owner}: the option "${name}" is unknown, so nothing would be encrypted. Write encryption: { keys: [...] }, or remove it.`,
-      );
-    }
-  }
-}

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { NAME } from '../contract/index.js';
 import { LONGEST_TIMER_MS } from '../internal/deadline.js';
-import { type EntriesOf, finite, must, positive } from '../internal/options.js';
+import { type EntriesOf, finite, must, positive, strictOptions } from '../internal/options.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 
 /**
@@ -51,28 +51,28 @@ export interface LiveWorkersCheckOptions extends ConnectionCheckOptions {
   readonly queues?: readonly string[];
 }
 
-export const CONNECTION_CHECK = v.object({
+export const CONNECTION_CHECK = strictOptions({
   connection: v.optional(must('the name of a connection', v.string()), DEFAULT_CONNECTION),
   timeoutMs: v.optional(positive('milliseconds', LONGEST_TIMER_MS), 1_000),
 } satisfies EntriesOf<ConnectionCheckOptions>);
 
-export const SERVER_CHECK = v.pick(CONNECTION_CHECK, ['connection']);
+export const SERVER_CHECK = strictOptions({ connection: CONNECTION_CHECK.entries.connection });
 
-export const LIVE_WORKERS_CHECK = v.object({
+export const LIVE_WORKERS_CHECK = strictOptions({
   ...CONNECTION_CHECK.entries,
   queues: v.optional(must('an array of queue names', v.array(NAME))),
 } satisfies EntriesOf<LiveWorkersCheckOptions>);
 
 const LIMIT = v.optional(finite('a finite number of 0 or more', 0));
 
-export const OUTBOX_CHECK = v.object({
+export const OUTBOX_CHECK = strictOptions({
   ...CONNECTION_CHECK.entries,
   maxWaiting: LIMIT,
   maxOldestSeconds: v.optional(LIMIT.wrapped, 60),
 } satisfies EntriesOf<OutboxCheckOptions>);
 
 export const BACKLOG_CHECK = v.pipe(
-  v.object({
+  strictOptions({
     ...CONNECTION_CHECK.entries,
     queue: NAME,
     maxWaiting: LIMIT,

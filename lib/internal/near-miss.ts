@@ -14,7 +14,7 @@ export function nearMiss(word: string, known: Iterable<string>): string | null {
 
 /** Returns " Did you mean …?" for the end of a message, or an empty string when no known word is near. */
 export function didYouMean(word: string, known: Iterable<string>, prefix = ''): string {
-  const meant = nearMiss(word, known);
+  const meant = nearestName(word, [...known]);
   return meant === null ? '' : ` Did you mean ${prefix}${meant}?`;
 }
 
@@ -37,8 +37,8 @@ function editDistance(a: string, b: string): number {
   return previous[b.length] ?? 0;
 }
 
-/** Finds a misspelled key, or one that has the wrong case or a word too few or too many, as `lease` or `keyPrefix`. */
-export function nearestKey(key: string, known: readonly string[]): string | null {
+/** Finds a misspelled name, or one that has the wrong case or a word too few or too many, as `lease` or `keyPrefix`. */
+function nearestName(key: string, known: readonly string[]): string | null {
   const plain = (name: string): string => name.toLowerCase().replaceAll(/[-_]/g, '');
   const contains = (whole: string, part: string): boolean =>
     part.length > 2 && plain(whole).includes(plain(part));

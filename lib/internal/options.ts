@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import { describe, describeType } from './describe.js';
-import { nearestKey } from './near-miss.js';
+import { describe, describeType, printable } from './describe.js';
+import { didYouMean } from './near-miss.js';
 
 export type Schema<Output> = v.GenericSchema<unknown, Output>;
 
@@ -69,46 +69,52 @@ export function parseOptions<Output>(
   throw new Exception(`${path === null ? owner : `${owner}: ${path}`} ${issue.message}`);
 }
 
+export interface Hints {
+  /** Says what to use instead of an option of another library or backend. Without it, the error has the nearest name. */
+  readonly adviceFor?: (key: string, offered: readonly string[]) => string | undefined;
+  /** These keys pass, but the error does not offer them. The caller handles them. */
+  readonly unlisted?: readonly string[];
+}
+
 /**
- * Returns a warning for each key that an object schema, or one nested in it, does not list. An unknown key is not an
- * error, because released programs may pass one. Values are never shown.
+ * Rejects a value that is no object of options, and every key outside `names`. That includes a key whose value is
+ * undefined, because its variable may be set only in production. It checks no values.
  */
-export function unknownOptions(
-  owner: string,
-  schema: v.GenericSchema,
-  options: unknown,
-  adviceByPath: Readonly<Record<string, string>> = {},
-  path = '',
-): string[] {
-  if (typeof options !== 'object' || options === null || Array.isArray(options)) return [];
-  const entries = entriesOf(schema, options);
-  if (entries === null) return [];
-  return Object.entries(options).flatMap(([key, value]) => {
-    const nested = Object.hasOwn(entries, key) ? entries[key] : undefined;
-    if (value === undefined) return [];
-    if (nested !== undefined) return unknownOptions(owner, nested, value, adviceByPath, `${path}${key}.`);
-    const names = Object.keys(entries);
-    const meant = nearestKey(key, names);
-    const usual = meant === null ? `The options are ${names.join(', ')}.` : `Did you mean "${path}${meant}"?`;
-    const advice = Object.hasOwn(adviceByPath, path + key) ? adviceByPath[path + key] : usual;
-    return `${owner}: the option "${path}${key}" is unknown and is ignored. ${advice}`;
+export function knownOptions(
+  names: readonly string[],
+  { adviceFor, unlisted = [] }: Hints = {},
+): Schema<object> {
+  const known = new Set([...names, ...unlisted]);
+  const offered = names.filter((name) => !unlisted.includes(name));
+  const check = v.rawCheck<unknown>(({ dataset: { value }, addIssue }) => {
+    // A promise, a `Map` or a `Date` has no keys, so it would count as no options.
+    if (Object.prototype.toString.call(value) !== '[object Object]')
+      return addIssue({ message: `expects an object of options, but got ${describeType(value)}.` });
+    const key = Object.keys(value as object).find((each) => !known.has(each));
+    if (key === undefined) return;
+    const advice = adviceFor?.(key, offered) ?? didYouMean(key, offered).trim();
+    const list = offered.length === 0 ? 'There are no options.' : `The options are ${offered.join(', ')}.`;
+    addIssue({
+      message: ['is an unknown option.', advice, list].filter(Boolean).join(' '),
+      path: [
+        { type: 'unknown', origin: 'key', input: value, key: printable(key.slice(0, 100)), value: undefined },
+      ],
+    });
   });
+  return v.pipe(v.unknown(), check) as Schema<object>;
 }
 
-function entriesOf(schema: object, input: unknown): Record<string, v.GenericSchema> | null {
-  if ('wrapped' in schema) return entriesOf(schema.wrapped as object, input);
-  if ('getter' in schema && typeof schema.getter === 'function')
-    return entriesOf(schema.getter(input), input);
-  return 'entries' in schema ? (schema.entries as Record<string, v.GenericSchema>) : null;
-}
+/** It can follow any other schema in a pipe. */
+type OptionsSchema<Entries extends v.ObjectEntries> = v.GenericSchema<
+  any,
+  v.InferOutput<v.ObjectSchema<Entries, undefined>>
+> & { readonly entries: Entries };
 
-/** An options object that rejects unknown keys. Use it only where a release already rejected them. */
+/** The schema of an object of options. `v.object()` would drop an unknown key, which suits only stored data. */
 export function strictOptions<const Entries extends v.ObjectEntries>(
   entries: Entries,
-): v.StrictObjectSchema<Entries, v.ErrorMessage<v.StrictObjectIssue>> {
-  return v.strictObject(entries, ({ input, path, expected }) => {
-    if (path === undefined) return `expects an object of options, but got ${describeType(input)}.`;
-    const problem = expected === 'never' ? 'is an unknown option' : 'is required';
-    return `${problem}. The options are ${Object.keys(entries).join(', ')}.`;
-  });
+  hints?: Hints,
+): OptionsSchema<Entries> {
+  const values: v.GenericSchema<any> = v.object(entries);
+  return { ...v.pipe(knownOptions(Object.keys(entries), hints), values), entries } as OptionsSchema<Entries>;
 }

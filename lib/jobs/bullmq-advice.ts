@@ -1,5 +1,3 @@
-import { didYouMean } from '../internal/near-miss.js';
-
 /** The keys of BullMQ or Bull, the advice for them, and the option that must be on offer for that advice to fit. */
 type Row = readonly [keys: readonly string[], advice: string, offered?: string];
 
@@ -68,8 +66,7 @@ const ROWS: readonly Row[] = [
   [['prefix'], 'Pass it to the backend, as in redis({ prefix }).'],
 ];
 
-/** Returns a sentence with a leading space that says what to use instead of an unknown option, or an empty string. */
-export function adviceForOption(key: string, offered: readonly string[]): string {
-  const row = ROWS.find(([keys, , needed]) => keys.includes(key) && (!needed || offered.includes(needed)));
-  return row === undefined ? didYouMean(key, offered) : ` ${row[1]}`;
+/** Says what to use instead of an option of BullMQ. */
+export function adviceFor(key: string, offered: readonly string[]): string | undefined {
+  return ROWS.find(([keys, , needed]) => keys.includes(key) && (!needed || offered.includes(needed)))?.[1];
 }

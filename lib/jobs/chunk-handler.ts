@@ -1,11 +1,11 @@
 import { types } from 'node:util';
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
-import { type EntriesOf, finite, integer, parseOptions } from '../internal/options.js';
+import { type EntriesOf, finite, integer, parseOptions, strictOptions } from '../internal/options.js';
 import type { ChunkHandler } from './delivery-scope.js';
 import type { JobResult, ObservableLike } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import { decoratorOptions } from './job-options.js';
+import { adviceFor } from './bullmq-advice.js';
 import { handlerResult, isObservable, lastValueOf, originIn } from './observables.js';
 
 /**
@@ -31,10 +31,13 @@ export type ChunkHandlerFunction<J> = (
   deliveries: JobDelivery[],
 ) => ChunkResults<J, never> | PromiseLike<ChunkResults<J, never>>;
 
-export const CHUNK_OPTIONS = decoratorOptions({
-  size: integer(1, 10_000),
-  waitSeconds: v.optional(finite('a number of seconds from 0 to 60', 0, 60), 1),
-} satisfies EntriesOf<ChunkOptions>);
+export const CHUNK_OPTIONS = strictOptions(
+  {
+    size: integer(1, 10_000),
+    waitSeconds: v.optional(finite('a number of seconds from 0 to 60', 0, 60), 1),
+  } satisfies EntriesOf<ChunkOptions>,
+  { adviceFor },
+);
 
 /**
  * Wraps a function that handles chunks. `subject` names it in error messages, such as "Indexer.index()".

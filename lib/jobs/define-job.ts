@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { type GroupName, JobDeclarationException, type StoredBackoff } from '../contract/index.js';
-import { type EntriesOf, must, parseOptions } from '../internal/options.js';
+import { adviceFor } from './bullmq-advice.js';
+import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
 import { planArgument } from './arguments/argument-plan.js';
 import { isSchema, schemaCodec, type StandardSchema } from './arguments/custom-codecs.js';
@@ -15,7 +16,6 @@ import {
 } from './job-definition.js';
 import {
   type AsyncBackoff,
-  decoratorOptions,
   INJECT,
   ISOLATED,
   type JobOptions,
@@ -65,16 +65,19 @@ type SchemaCheck<Schema extends StandardSchema> = [OutputOf<Schema>] extends [In
 
 const FIELDS = v.union([v.boolean(), v.array(v.string())]);
 
-const OPTIONS = decoratorOptions({
-  ...SHARED_JOB_OPTIONS,
-  inject: INJECT,
-  steps: STEPS,
-  isolated: ISOLATED,
-  schema: v.optional(
-    must('a Standard Schema, such as one of Zod or Valibot', v.custom<StandardSchema>(isSchema)),
-  ),
-  sensitive: v.optional(must('true, false or an array of field names', FIELDS), false),
-} satisfies EntriesOf<DefineJobOptions & { schema: unknown }>);
+const OPTIONS = strictOptions(
+  {
+    ...SHARED_JOB_OPTIONS,
+    inject: INJECT,
+    steps: STEPS,
+    isolated: ISOLATED,
+    schema: v.optional(
+      must('a Standard Schema, such as one of Zod or Valibot', v.custom<StandardSchema>(isSchema)),
+    ),
+    sensitive: v.optional(must('true, false or an array of field names', FIELDS), false),
+  } satisfies EntriesOf<DefineJobOptions & { schema: unknown }>,
+  { adviceFor },
+);
 
 const DATA_CODEC = taggedCodec([]);
 

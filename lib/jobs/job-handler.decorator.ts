@@ -1,10 +1,10 @@
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
-import { type EntriesOf, parseOptions } from '../internal/options.js';
+import { type EntriesOf, parseOptions, strictOptions } from '../internal/options.js';
 import { CHUNK_OPTIONS, type ChunkOptions, type ChunkResults } from './chunk-handler.js';
 import type { JobResult, PushableJob } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import { decoratorOptions } from './job-options.js';
+import { adviceFor } from './bullmq-advice.js';
 import {
   type CheckedDecorator,
   type JobClasses,
@@ -29,7 +29,9 @@ export type JobHandlerFunction<J = PushableJob> = (
   delivery: JobDelivery,
 ) => JobResult<J> | PromiseLike<JobResult<J>>;
 
-const OPTIONS = decoratorOptions({ chunk: v.optional(CHUNK_OPTIONS) } satisfies EntriesOf<JobHandlerOptions>);
+const OPTIONS = strictOptions({ chunk: v.optional(CHUNK_OPTIONS) } satisfies EntriesOf<JobHandlerOptions>, {
+  adviceFor,
+});
 
 /**
  * Makes a provider's method `(job, delivery)` the handler of a job class, or of each class in a list, and registers

@@ -10,8 +10,8 @@ import {
   TRACK,
   type TrackOption,
 } from '../contract/index.js';
-import { type EntriesOf, finite, integer, must, positive } from '../internal/options.js';
-import { adviceForOption } from './bullmq-advice.js';
+import { type EntriesOf, finite, integer, must, positive, strictOptions } from '../internal/options.js';
+import { adviceFor } from './bullmq-advice.js';
 
 export type { ExponentialBackoff };
 
@@ -110,36 +110,17 @@ export const STORED_NAME = must(
 
 const SECONDS = finite('a finite number of seconds, 0 or more', 0);
 
-/** Unlike the options of a connection, those of a decorator have always rejected an unknown key. */
-export function decoratorOptions<const Entries extends v.ObjectEntries>(
-  entries: Entries,
-): v.GenericSchema<unknown, v.InferOutput<v.ObjectSchema<Entries, undefined>>> {
-  const names = Object.keys(entries);
-  const unknownKey = (options: object): string | undefined =>
-    Object.keys(options).find((key) => !names.includes(key));
-  const message = ({ input }: { readonly input: unknown }): string => {
-    const key = unknownKey(input as object) ?? '';
-    return `has no option "${key}".${adviceForOption(key, names)} The options are ${names.join(', ')}.`;
-  };
-  return v.pipe(
-    must(
-      'an object of options',
-      v.custom<object>((options) => typeof options === 'object' && options !== null),
-    ),
-    v.custom<object>((options) => unknownKey(options as object) === undefined, message),
-    v.transform((options) => options as v.InferInput<v.ObjectSchema<Entries, undefined>>),
-    v.object(entries),
-  );
-}
-
 const BACKOFF_LIST = v.pipe(v.array(SECONDS), v.nonEmpty('must list at least one number of seconds.'));
 
-const EXPONENTIAL_BACKOFF = decoratorOptions({
-  base: SECONDS,
-  factor: v.optional(finite('a finite number of 1 or more', 1)),
-  max: v.optional(SECONDS),
-  jitter: v.optional(finite('a number from 0 to 1', 0, 1)),
-} satisfies EntriesOf<ExponentialBackoff>);
+const EXPONENTIAL_BACKOFF = strictOptions(
+  {
+    base: SECONDS,
+    factor: v.optional(finite('a finite number of 1 or more', 1)),
+    max: v.optional(SECONDS),
+    jitter: v.optional(finite('a number from 0 to 1', 0, 1)),
+  } satisfies EntriesOf<ExponentialBackoff>,
+  { adviceFor },
+);
 
 /** Only a push can meet the error for a function. */
 export const STORED_BACKOFF = v.lazy((input) => {
@@ -183,7 +164,7 @@ function switchWith<const Entries extends v.ObjectEntries>(settings: Entries) {
       v.transform(
         (input) => (typeof input === 'boolean' ? (input ? {} : undefined) : input) as object | undefined,
       ),
-      v.optional(decoratorOptions(settings)),
+      v.optional(strictOptions(settings, { adviceFor })),
     ),
   );
 }
@@ -196,11 +177,14 @@ export const STEPS = switchWith({
 
 export const ISOLATED = switchWith({ maxMemoryMb: v.optional(integer(1, 1_000_000)) });
 
-export const JOB_OPTIONS = decoratorOptions({
-  name: v.optional(STORED_NAME),
-  ...SHARED_JOB_OPTIONS,
-  args: v.optional(must('an array of property names', v.array(STORED_NAME))),
-  inject: INJECT,
-  steps: STEPS,
-  isolated: ISOLATED,
-} satisfies EntriesOf<JobOptions>);
+export const JOB_OPTIONS = strictOptions(
+  {
+    name: v.optional(STORED_NAME),
+    ...SHARED_JOB_OPTIONS,
+    args: v.optional(must('an array of property names', v.array(STORED_NAME))),
+    inject: INJECT,
+    steps: STEPS,
+    isolated: ISOLATED,
+  } satisfies EntriesOf<JobOptions>,
+  { adviceFor },
+);

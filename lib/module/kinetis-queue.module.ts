@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { type DynamicModule, Module, type Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import type { BackendFactory } from '../contract/index.js';
+import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
+import { knownOptions, parseOptions } from '../internal/options.js';
 import { installedVersion } from '../internal/peer.js';
-import { adviceForOption } from '../jobs/index.js';
+import { adviceFor } from '../jobs/index.js';
 import { invalid } from './connections.js';
 import { applicationFactories, environmentNames } from './environment-connections.js';
 import { WORKER_SETTING } from './queue-application.js';
@@ -40,6 +41,7 @@ export class KinetisQueueModule {
    * @example KinetisQueueModule.forRoot({ connections: { default: memory() } })
    */
   static forRoot(options: QueueModuleOptions = {}): DynamicModule {
+    parseOptions('KinetisQueueModule.forRoot()', OPTIONS, options, QueueConfigurationException);
     const { connections } = options;
     if (connections !== undefined) {
       return register(options, Object.keys(connections), [
@@ -71,26 +73,28 @@ export class KinetisQueueModule {
     const Tokens extends readonly QueueInjection[] = [],
     Given extends Readonly<Record<Names[number], BackendFactory>> = never,
   >(options: QueueModuleAsyncOptions<Names, Tokens, Given>): DynamicModule {
+    parseOptions('KinetisQueueModule.forRootAsync()', ASYNC_OPTIONS, options, QueueConfigurationException);
     const names: readonly string[] = options.connections;
     return register(options, names, asyncProviders(options), { imports: options.imports });
   }
 }
 
-const KNOWN_OPTIONS = [
+const SETTINGS = [
   'captureMetadata',
   'connections',
-  'imports',
-  'inject',
   'isGlobal',
   'isolation',
   'middleware',
   'telemetry',
-  'useClass',
-  'useExisting',
-  'useFactory',
   'worker',
-  'workerFactory',
 ];
+const ASYNC_SETTINGS = ['imports', 'inject', 'useClass', 'useExisting', 'useFactory', 'workerFactory'];
+
+const OPTIONS = knownOptions(SETTINGS, {
+  adviceFor: (key, offered) =>
+    ASYNC_SETTINGS.includes(key) ? 'Use forRootAsync().' : adviceFor(key, offered),
+});
+const ASYNC_OPTIONS = knownOptions([...SETTINGS, ...ASYNC_SETTINGS], { adviceFor });
 
 function register(
   options: QueueModuleSettings,
@@ -101,12 +105,6 @@ function register(
     fromEnvironment = false,
   }: { imports?: DynamicModule['imports']; fromEnvironment?: boolean } = {},
 ): DynamicModule {
-  // TypeScript reports a misspelled option only in an object literal.
-  const unknown = Object.keys(options).find((key) => !KNOWN_OPTIONS.includes(key));
-  if (unknown !== undefined) {
-    const advice = adviceForOption(unknown, KNOWN_OPTIONS) || ' Remove it.';
-    throw invalid(`the option "${unknown}" is unknown.${advice}`);
-  }
   const { captureMetadata, middleware = [], telemetry, isolation, isGlobal = true } = options;
   const providers = queueProviders({
     connections,

@@ -1,13 +1,10 @@
 import * as v from 'valibot';
-import { plainObject, POSITIVE_SECONDS } from '../contract/index.js';
+import { POSITIVE_SECONDS } from '../contract/index.js';
 import { strictOptions } from '../internal/options.js';
 
-/** The options of a method that deletes jobs. Anything unknown is rejected, because ignoring it would delete too much. */
+/** The options of a method that deletes jobs. */
 export function deletionOptions<const Entries extends v.ObjectEntries>(entries: Entries) {
-  return v.pipe(
-    plainObject('an object of options'),
-    strictOptions({ ...entries, olderThanSeconds: v.optional(POSITIVE_SECONDS) }),
-  );
+  return strictOptions({ ...entries, olderThanSeconds: v.optional(POSITIVE_SECONDS) });
 }
 
 /** Returns the time that many seconds ago, but not before 1970, which some servers cannot represent. */

@@ -18,7 +18,7 @@ import {
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../internal/options.js';
-import { adviceForOption, isJob, type JobInstance, type PushableJob, STORED_BACKOFF } from '../jobs/index.js';
+import { adviceFor, isJob, type JobInstance, type PushableJob, STORED_BACKOFF } from '../jobs/index.js';
 
 /**
  * The options of one push. They take precedence over the options of `@Job()`.
@@ -111,7 +111,7 @@ export type PushResult<J, O> = J extends { uniqueKey(): string }
 
 type KeyedResult<O> = O extends { readonly onDuplicate: 'join' | 'replace' } ? string : string | null;
 
-const PUSH_OPTIONS = v.object({
+const ENTRIES = {
   queue: v.optional(NAME),
   delaySeconds: v.optional(DELAY_SECONDS),
   // `instanceof` would reject a date from another realm, as in Jest.
@@ -154,29 +154,23 @@ const PUSH_OPTIONS = v.object({
     ),
   ),
   group: v.optional(GROUP),
-} satisfies EntriesOf<PushOptions>);
+} satisfies EntriesOf<PushOptions>;
 
-export const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);
+export const OPTION_NAMES = Object.keys(ENTRIES);
 /** These options belong to a single job. Elsewhere, they are rejected with an error of their own. */
 export const SINGLE_JOB_OPTIONS = ['uniqueKey', 'debounce'];
-const UNLISTED_IN_ENTRY = ['job', 'debounce'];
+
+const OF_PUSH = strictOptions(ENTRIES, { adviceFor });
+const OF_DEFAULTS = strictOptions(ENTRIES, { adviceFor, unlisted: SINGLE_JOB_OPTIONS });
+const OF_ENTRY = strictOptions(ENTRIES, { adviceFor, unlisted: ['job', 'debounce'] });
 
 /** Stands for omitted options, which need no validation. */
 export const NO_OPTIONS: PushOptions = Object.freeze({});
 
 /** Validates what does not depend on the backend. `call` begins the error message, such as "pushMany()[3]". */
-export function parsePushOptions(
-  call: string,
-  options: PushOptions,
-  unlisted?: readonly string[],
-): PushOptions {
+export function parsePushOptions(call: string, options: PushOptions, schema = OF_PUSH): PushOptions {
   if (options === NO_OPTIONS) return options;
-  if (typeof options !== 'object' || options === null) {
-    const message = `${call}: options must be an object, but got ${describe(options)}.`;
-    throw new InvalidQueueArgumentException(message);
-  }
-  assertKnownOptions(call, options, OPTION_NAMES, unlisted);
-  const parsed = parseArgument(call, PUSH_OPTIONS, options) as PushOptions;
+  const parsed = parseArgument(call, schema, options) as PushOptions;
   if (parsed.runAt === undefined || parsed.delaySeconds === undefined) return parsed;
   throw new InvalidQueueArgumentException(
     `${call}: runAt and delaySeconds are both set. Remove one of them.`,
@@ -185,7 +179,7 @@ export function parsePushOptions(
 
 /** Validates the second argument of `pushMany` or `chain`. */
 export function parseDefaults(call: string, options: PushManyOptions): PushOptions {
-  const defaults = parsePushOptions(call, options, SINGLE_JOB_OPTIONS);
+  const defaults = parsePushOptions(call, options, OF_DEFAULTS);
   if (defaults.uniqueKey === undefined) return defaults;
   throw new InvalidQueueArgumentException(
     `${call}: uniqueKey cannot be a default, because every entry after the first would be a duplicate. ` +
@@ -199,7 +193,7 @@ export function parseEntryOptions(
   entry: JobEntry<PushableJob>,
   defaults: PushOptions,
 ): PushOptions {
-  const own = parsePushOptions(call, entry, UNLISTED_IN_ENTRY);
+  const own = parsePushOptions(call, entry, OF_ENTRY);
   const options: Record<string, unknown> = { ...defaults };
   // Either option replaces the other's default.
   if (own.runAt !== undefined) delete options['delaySeconds'];
@@ -213,22 +207,6 @@ export function parseEntryOptions(
     });
   if (defaults.transaction !== undefined) assertSameTransaction(call, options, defaults.transaction);
   return options;
-}
-
-/** `v.strictObject()` would also reject inherited keys. The `unlisted` keys pass, but the error does not offer them. */
-export function assertKnownOptions(
-  call: string,
-  options: object,
-  known: readonly string[],
-  unlisted: readonly string[] = [],
-  Exception: new (message: string) => Error = InvalidQueueArgumentException,
-): void {
-  const unknown = Object.keys(options).find((key) => !known.includes(key) && !unlisted.includes(key));
-  if (unknown === undefined) return;
-  const offered = known.filter((key) => !unlisted.includes(key));
-  throw new Exception(
-    `${call}: the option "${unknown}" is unknown.${adviceForOption(unknown, offered)} The options are ${offered.join(', ')}.`,
-  );
 }
 
 export function hasTransaction({ transaction }: Pick<PushOptions, 'transaction'>): boolean {

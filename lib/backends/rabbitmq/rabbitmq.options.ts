@@ -5,13 +5,13 @@ import {
   FAILED_JOBS,
   type FailedJobsOption,
   failedJobsRetention,
-  FEATURE_OPTIONS,
+  backendOptions,
+  type OwnEntriesOf,
   type FeatureOptions,
   parseBackendOptions,
-  SQL_ONLY,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import { type EntriesOf, integer, must, oneOf, unknownOptions } from '../../internal/options.js';
+import { integer, must, oneOf } from '../../internal/options.js';
 import { type BrokerAddress, brokerAddresses } from './address.js';
 
 /**
@@ -134,7 +134,7 @@ const DEAD_LETTERS = v.lazy((input) =>
   ),
 );
 
-export const RABBITMQ_OPTIONS = v.object({
+export const RABBITMQ_OPTIONS = backendOptions({
   url: v.nullish(ADDRESSES, 'amqp://127.0.0.1:5672'),
   tls: v.optional(TLS, {}),
   connectTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),
@@ -153,8 +153,7 @@ export const RABBITMQ_OPTIONS = v.object({
   messageTtl: v.nullish(integer(1, MAX_TTL_MS), null),
   // A push must be confirmed before its hold queue can expire. With less time, healthy pushes would fail.
   holdGranularityMs: v.nullish(integer(100, MAX_HOLD_MS), 1_000),
-  ...FEATURE_OPTIONS,
-} satisfies EntriesOf<RabbitMqOptions>);
+} satisfies OwnEntriesOf<RabbitMqOptions>);
 
 const SETTINGS = v.pipe(
   RABBITMQ_OPTIONS,
@@ -209,5 +208,5 @@ export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSet
   if ('url' in options && (options.url ?? null) === null) {
     warnings.push(checkMissingServer(`rabbitmq(): url is ${options.url}`, "url: 'amqp://127.0.0.1:5672'"));
   }
-  return [...unknownOptions('rabbitmq()', RABBITMQ_OPTIONS, options, SQL_ONLY), ...warnings];
+  return warnings;
 }

@@ -4,11 +4,10 @@ import * as v from 'valibot';
 import {
   FAILED_JOBS,
   type FailedJobsOption,
-  FEATURE_OPTIONS,
+  backendOptions,
+  type OwnEntriesOf,
   type FeatureOptions,
   QueueConfigurationException,
-  rejectMisspeltEncryption,
-  SQL_ONLY,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
@@ -19,7 +18,7 @@ import {
   must,
   parseOptions,
   positive,
-  unknownOptions,
+  strictOptions,
 } from '../../internal/options.js';
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { type Credentials, credentialsFrom, type Login } from './credentials.js';
@@ -147,7 +146,7 @@ const TLS = must(
 
 const NODE = v.lazy((node) => (typeof node === 'string' ? REDIS_URL : v.custom<ClusterNode>(() => true)));
 
-const CLUSTER = v.object({
+const CLUSTER = strictOptions({
   nodes: v.optional(must('an array of one or more nodes', v.pipe(v.array(NODE), v.nonEmpty())), []),
   options: v.optional(clientOptions<ClusterOptions>(), () => ({})),
 } satisfies EntriesOf<RedisClusterOptions>);
@@ -161,7 +160,7 @@ const SERVER = {
   tls: v.optional(TLS),
 };
 
-const OPTIONS = v.object({
+const OPTIONS = backendOptions({
   url: v.optional(REDIS_URL),
   ...SERVER,
   options: v.optional(clientOptions<ClientOptions>()),
@@ -182,8 +181,7 @@ const OPTIONS = v.object({
   commandTimeoutMs: v.nullish(positive('milliseconds', LONGEST_TIMER_MS), 5_000),
   idlePollSeconds: v.nullish(positive('seconds', 3_600), 1),
   allowEviction: v.nullish(BOOLEAN, false),
-  ...FEATURE_OPTIONS,
-} satisfies EntriesOf<RedisOptions>);
+} satisfies OwnEntriesOf<RedisOptions>);
 
 type Parsed = v.InferOutput<typeof OPTIONS>;
 type ServerKey = keyof typeof SERVER;
@@ -192,10 +190,10 @@ const SOURCES = ['url', 'cluster', 'client'] as const;
 
 /** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
 export function redisSettings(given: GivenOptions, impatience: Impatience = {}) {
-  rejectMisspeltEncryption('redis()', given, QueueConfigurationException);
-  const warnings = unknownOptions('redis()', OPTIONS, given, SQL_ONLY);
+  const warnings: string[] = [];
   // Each key is read from the object itself, which may be a configuration class with getters.
-  const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
+  const keys = [...Object.keys(given), ...Object.keys(OPTIONS.entries)];
+  const input = Object.fromEntries(keys.map((key) => [key, Reflect.get(given, key)]));
   for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
   const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
   const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, idlePollSeconds, limits } = parsed;

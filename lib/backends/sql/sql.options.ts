@@ -3,7 +3,8 @@ import {
   checkMissingServer,
   FAILED_JOBS,
   type FailedJobsOption,
-  FEATURE_OPTIONS,
+  backendOptions,
+  type OwnEntriesOf,
   type FeatureOptions,
   parseBackendOptions,
   QueueConfigurationException,
@@ -17,7 +18,7 @@ import {
   must,
   oneOf,
   positive,
-  unknownOptions,
+  strictOptions,
 } from '../../internal/options.js';
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { readServerUrl, readUrl, type Server, type UrlContext } from './database-url.js';
@@ -165,12 +166,12 @@ const SSL = must(
   v.custom<boolean | object>((ssl) => typeof ssl === 'boolean' || (typeof ssl === 'object' && ssl !== null)),
 );
 
-const FILE = v.object({
+const FILE = strictOptions({
   driver: v.literal('sqlite'),
   file: must('the path of a file', v.pipe(v.string(), v.nonEmpty(), v.excludes('://'))),
 } satisfies EntriesOf<SqliteConnectionOptions>);
 
-const SERVER = v.object({
+const SERVER = strictOptions({
   // "sqlite" is listed for the error message. It selects the schema above.
   driver: oneOf('sqlite', 'postgresql', 'mariadb', 'mysql') as v.GenericSchema<unknown, Server['driver']>,
   url: v.optional(URL_TEXT),
@@ -192,7 +193,7 @@ const SERVER = v.object({
   ),
 } satisfies EntriesOf<SqlServerConnectionOptions>);
 
-const OPTIONS = v.object({
+export const SQL_OPTIONS = backendOptions({
   url: v.optional(URL_TEXT),
   ssl: v.optional(SSL),
   password: v.optional(v.unknown()),
@@ -212,10 +213,9 @@ const OPTIONS = v.object({
   prepareStatements: v.nullish(BOOLEAN),
   synchronous: v.nullish(oneOf('full', 'normal')),
   inbox: v.nullish(BOOLEAN, false),
-  ...FEATURE_OPTIONS,
-} satisfies EntriesOf<SqlOptions>);
+} satisfies OwnEntriesOf<SqlOptions>);
 
-type Parsed = v.InferOutput<typeof OPTIONS>;
+type Parsed = v.InferOutput<typeof SQL_OPTIONS>;
 
 /** Where the database is. */
 type SqlSource =
@@ -229,14 +229,14 @@ export type SqlSettings = ReturnType<typeof sqlSettings>;
 
 /** Validates the options and applies their defaults. `owner` begins each message, such as "sql()". */
 export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql()') {
-  const parsed = parseBackendOptions(owner, OPTIONS, options);
+  const parsed = parseBackendOptions(owner, SQL_OPTIONS, options);
   const { leaseSeconds, failedJobs, poolSize, notify, inbox } = parsed;
   if (inbox && parsed.outbox !== undefined) {
     throw new QueueConfigurationException(
       `${owner}: a connection cannot have both inbox and outbox. Set inbox on the connection "${parsed.outbox}" instead.`,
     );
   }
-  const warnings = unknownSqlOptions(owner, options);
+  const warnings: string[] = [];
   const source = sourceOf(parsed, owner, (warning) => warnings.push(warning));
   if (parsed.synchronous && source.kind !== 'file') {
     fail(
@@ -262,10 +262,6 @@ export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql(
     prepareStatements: parsed.prepareStatements ?? !isBehindPgbouncer,
     synchronous: parsed.synchronous ?? 'full',
   };
-}
-
-export function unknownSqlOptions(owner: string, options: object): string[] {
-  return unknownOptions(owner, OPTIONS, options);
 }
 
 /** A wait for a lock or a connection must leave time for a lease renewal, which is due after a third of the lease. */

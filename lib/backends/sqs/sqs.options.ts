@@ -1,8 +1,13 @@
 import type { SQSClient, SQSClientConfig } from '@aws-sdk/client-sqs';
 import * as v from 'valibot';
-import { FEATURE_OPTIONS, type FeatureOptions, parseBackendOptions } from '../../contract/index.js';
+import {
+  backendOptions,
+  type OwnEntriesOf,
+  type FeatureOptions,
+  parseBackendOptions,
+} from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import { BOOLEAN, type EntriesOf, integer, must } from '../../internal/options.js';
+import { BOOLEAN, integer, must } from '../../internal/options.js';
 import { BATCH_BYTES, MAX_NAME_LENGTH, MAX_VISIBILITY_SECONDS } from './message.js';
 
 /**
@@ -88,7 +93,7 @@ const DEAD_LETTER_QUEUE = must(
   { advice: 'Use the name of a standard queue, not a FIFO queue.' },
 );
 
-export const SQS_OPTIONS = v.object({
+export const SQS_OPTIONS = backendOptions({
   region: v.optional(must('a region such as eu-central-1', v.pipe(v.string(), v.nonEmpty()))),
   endpoint: v.optional(ENDPOINT),
   credentials: v.optional(CREDENTIALS),
@@ -102,8 +107,7 @@ export const SQS_OPTIONS = v.object({
   maxMessageBytes: v.nullish(integer(1), BATCH_BYTES),
   requestTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS - MAX_WAIT_SECONDS * 1_000), 10_000),
   retrySends: v.optional(BOOLEAN, false),
-  ...FEATURE_OPTIONS,
-} satisfies EntriesOf<SqsOptions>);
+} satisfies OwnEntriesOf<SqsOptions>);
 
 const SETTINGS = v.pipe(
   SQS_OPTIONS,

@@ -1,8 +1,7 @@
-import { type BackendFactory, SQL_ONLY, withFeatures, withIdentity } from '../../contract/index.js';
+import { type BackendFactory, withFeatures, withIdentity } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
-import { unknownOptions } from '../../internal/options.js';
 import { SqsBackend } from './sqs.backend.js';
-import { SQS_OPTIONS, type SqsOptions, sqsSettings } from './sqs.options.js';
+import { type SqsOptions, sqsSettings } from './sqs.options.js';
 import { importSqs } from './transport.js';
 
 /**
@@ -17,7 +16,6 @@ import { importSqs } from './transport.js';
 export function sqs(options: SqsOptions = {}): BackendFactory {
   const settings = sqsSettings(options);
   const factory: BackendFactory = async (context) => {
-    for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options, SQL_ONLY)) context.warn(warning);
     await importSqs();
     const backend = bindMembers(new SqsBackend(settings, (message) => context.warn(message)));
     return withFeatures(backend, options);

@@ -4,6 +4,7 @@ import {
   BASIC_CAPABILITIES,
   type Capabilities,
   type NewJob,
+  parseBackendOptions,
   type QueueBackend,
   type QueueCounts,
   QueueNotConsumableException,
@@ -11,6 +12,7 @@ import {
   type SettleOutcome,
   type StoreOutcome,
 } from '../../contract/index.js';
+import { knownOptions } from '../../internal/options.js';
 
 /**
  * Runs each job inside its push, with its own injection scope. If the job throws, the push throws the same error. Delay,
@@ -19,14 +21,9 @@ import {
  * @publicApi
  */
 export function sync(): BackendFactory;
-export function sync(options?: unknown): BackendFactory {
-  const given = typeof options === 'object' && options !== null ? Object.entries(options) : [];
-  return (context) => {
-    for (const [key, value] of given) {
-      if (value !== undefined) context.warn(`sync() has no options, so "${key}" is ignored.`);
-    }
-    return new SyncBackend(context);
-  };
+export function sync(options: unknown = {}): BackendFactory {
+  parseBackendOptions('sync()', knownOptions([]), options);
+  return (context) => new SyncBackend(context);
 }
 
 export const SYNC_CAPABILITIES: Capabilities = {

@@ -2,12 +2,11 @@ import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
 import { describeType } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
-import { BOOLEAN, must, positive } from '../../internal/options.js';
-import { adviceForOption, isJob, type JobInstance, type PushableJob } from '../../jobs/index.js';
+import { BOOLEAN, knownOptions, must, positive } from '../../internal/options.js';
+import { adviceFor, isJob, type JobInstance, type PushableJob } from '../../jobs/index.js';
 import {
   assertChainLength,
   assertJobCount,
-  assertKnownOptions,
   type BareJob,
   hasOptions,
   type JobEntry,
@@ -117,6 +116,9 @@ const OWN_OPTIONS = v.object({
   deadlineSeconds: v.optional(positive('seconds', LONGEST_DEADLINE_SECONDS)),
   retentionSeconds: v.optional(positive('seconds', 30 * 24 * 3_600)),
 });
+const CHAIN_ENTRY = knownOptions(['chain'], {
+  adviceFor: () => 'Set options on a job of the chain, as in { job, maxAttempts: 3 }.',
+});
 const DEPENDENCIES = v.object({
   after: v.optional(
     must('an array of names', v.array(must('a name', v.pipe(v.string(), v.maxLength(MAX_NAME_LENGTH))))),
@@ -178,8 +180,6 @@ export function parseFlow(
 }
 
 function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
-  if (typeof options !== 'object' || options === null)
-    throw invalid(`${call}: options must be an object, but got ${describeType(options)}.`);
   const own = [
     'name',
     'deadlineSeconds',
@@ -187,7 +187,11 @@ function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
     ...CALLBACKS,
     ...(call === 'batch()' ? ['open'] : []),
   ];
-  assertKnownOptions(call, options, [...own, ...OPTION_NAMES], SINGLE_JOB_OPTIONS);
+  parseArgument(
+    call,
+    knownOptions([...own, ...OPTION_NAMES], { adviceFor, unlisted: SINGLE_JOB_OPTIONS }),
+    options,
+  );
   const { name = null, open, deadlineSeconds, retentionSeconds } = parseArgument(call, OWN_OPTIONS, options);
   const defaults = parseDefaults(
     call,
@@ -214,13 +218,7 @@ function parseLinks(call: string, entry: BatchEntry<PushableJob>, defaults: Push
   const links = linksOf(entry);
   assertChainLength(call, links.length, MAX_TEMPLATE_BYTES);
   if (links.length === 0) throw invalid(`${call}: chain must be an array of at least one job.`);
-  const other = Object.keys(entry).find((key) => key !== 'chain');
-  if (other !== undefined) {
-    const spelling = OPTION_NAMES.includes(other) ? '' : adviceForOption(other, OPTION_NAMES);
-    throw invalid(
-      `${call}: a chain cannot have the option "${other}".${spelling} Set options on a step, as in { job, maxAttempts: 3 }.`,
-    );
-  }
+  parseArgument(call, CHAIN_ENTRY, entry);
   return requestsOfChain(`${call}.chain`, links, defaults) as [PushRequest, ...PushRequest[]];
 }
 
@@ -239,8 +237,10 @@ function isChain(entry: unknown): entry is ChainEntry<PushableJob> {
   );
 }
 
-const NODE_OPTIONS = ['after', 'runAnyway', ...OPTION_NAMES];
-const UNLISTED_IN_NODE = ['job', ...SINGLE_JOB_OPTIONS];
+const NODE_OPTIONS = knownOptions(['after', 'runAnyway', ...OPTION_NAMES], {
+  adviceFor,
+  unlisted: ['job', ...SINGLE_JOB_OPTIONS],
+});
 
 interface FlowNode {
   readonly name: string;
@@ -276,7 +276,7 @@ function parseNode(name: string, given: FlowEntry<string, PushableJob>): FlowNod
     runAnyway: __,
     ...entry
   } = given as (JobEntry<PushableJob> | ChainEntry<PushableJob>) & FlowDependencies;
-  if (!isChain(entry)) assertKnownOptions(`flow().${name}`, entry, NODE_OPTIONS, UNLISTED_IN_NODE);
+  if (!isChain(entry)) parseArgument(`flow().${name}`, NODE_OPTIONS, entry);
   const { after, runAnyway } = parseArgument(`flow().${name}`, DEPENDENCIES, given);
   return { name, entry, after: [...new Set(after)], runAnyway };
 }

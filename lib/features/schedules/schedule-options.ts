@@ -1,16 +1,18 @@
 import { isDate } from 'node:util/types';
 import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
-import { describe, describeType } from '../../internal/describe.js';
-import { type EntriesOf, finite, integer, must, oneOf, parseOptions } from '../../internal/options.js';
-import type { JobInstance, PushableJob } from '../../jobs/index.js';
+import { describe } from '../../internal/describe.js';
 import {
-  assertKnownOptions,
-  errorText,
-  parsePushOptions,
-  type PushOptions,
-  type QueueConnection,
-} from '../../queue/index.js';
+  type EntriesOf,
+  finite,
+  integer,
+  knownOptions,
+  must,
+  oneOf,
+  parseOptions,
+} from '../../internal/options.js';
+import { adviceFor, type JobInstance, type PushableJob } from '../../jobs/index.js';
+import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
 import { TIMER_PREFIX } from '../../state/index.js';
 import { standardPattern, timingWarnings } from './spelling.js';
 import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
@@ -142,10 +144,8 @@ export function parseSettings(
   otherKeys: readonly string[],
   Exception: Exception,
 ): { readonly rules: Rules; readonly push: PushOptions } {
-  if (typeof settings !== 'object' || settings === null)
-    throw new Exception(`${call}: options must be an object, but got ${describeType(settings)}.`);
   const known = [...otherKeys, ...Object.keys(RULES.entries), ...PUSH_KEYS];
-  assertKnownOptions(call, settings, known, [], Exception);
+  parseOptions(call, knownOptions(known, { adviceFor }), settings, Exception);
   const {
     cron = null,
     timeZone,

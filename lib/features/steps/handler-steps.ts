@@ -3,6 +3,7 @@ import {
   DELAY_SECONDS,
   InvalidStepException,
   type JobBody,
+  parseArgument,
   POSITIVE_SECONDS,
   type StepType,
 } from '../../contract/index.js';
@@ -11,12 +12,14 @@ import {
   BOOLEAN,
   type EntriesOf,
   integer,
+  knownOptions,
   must,
   parseOptions,
   type Schema,
   strictOptions,
 } from '../../internal/options.js';
 import {
+  adviceFor,
   type ChildOptions,
   type Eventually,
   type JobDefinition,
@@ -33,7 +36,6 @@ import {
   type WaitForOptions,
 } from '../../jobs/index.js';
 import {
-  assertKnownOptions,
   definitionOfPushed,
   encodePush,
   parsePushOptions,
@@ -89,7 +91,10 @@ const WAIT_OPTIONS = strictOptions({
   sensitive: FLAG,
   added: FLAG,
 } satisfies EntriesOf<WaitForOptions>);
-const CHILD_OPTIONS = ['queue', 'priority', 'maxAttempts', 'backoff', 'group', 'metadata', 'added'] as const;
+const CHILD_OPTIONS = knownOptions(
+  ['queue', 'priority', 'maxAttempts', 'backoff', 'group', 'metadata', 'added'],
+  { adviceFor },
+);
 
 type Task = (stored: StoredStep | undefined) => Promise<StoredStep>;
 
@@ -203,7 +208,7 @@ export class HandlerSteps extends JobSteps {
     return this.#step('steps.job()', name, 'job', given, (call) => async (stored) => {
       let step = stored;
       if (!step?.isPushed) {
-        assertKnownOptions(call, given, CHILD_OPTIONS);
+        parseArgument(call, CHILD_OPTIONS, given);
         const { added, ...pushOptions } = given;
         parse(`${call}: added`, FLAG, added);
         const options = parsePushOptions(call, pushOptions);

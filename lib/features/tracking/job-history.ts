@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { NAME, parseArgument } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { BOOLEAN, type EntriesOf, oneOf } from '../../internal/options.js';
+import { BOOLEAN, type EntriesOf, oneOf, strictOptions } from '../../internal/options.js';
 import { deletionOptions, timeAgo } from '../../queue/index.js';
 import { assertWritten, PAGE } from '../../state/index.js';
 import { HistoryTrimmer } from './history-trimmer.js';
@@ -29,7 +29,7 @@ export interface HistoryListOptions {
   readonly cursor?: string;
 }
 
-const LIST_OPTIONS = v.object({
+const LIST_OPTIONS = strictOptions({
   queue: NAME,
   state: v.optional(oneOf(...FINISHED_STATES), 'succeeded'),
   details: v.optional(BOOLEAN, false),

@@ -1,8 +1,7 @@
 import * as v from 'valibot';
 import { NAME_PATTERN, QueueConfigurationException } from '../../contract/index.js';
-import { describe } from '../../internal/describe.js';
-import { adviceForOption } from '../../jobs/index.js';
-import { finite, integer, must, positive } from '../../internal/options.js';
+import { finite, integer, knownOptions, must, parseOptions, positive } from '../../internal/options.js';
+import { adviceFor } from '../../jobs/index.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
 import {
@@ -212,19 +211,11 @@ const IN_APP_OPTIONS: ReadonlyMap<string, Option> = new Map(
 
 /** Validates the options of a worker inside the application. `path` begins an error message. */
 export function checkWorkerOptions(path: string, options: unknown): GivenWorkerOptions {
-  if (typeof options !== 'object' || options === null) {
-    throw new QueueConfigurationException(
-      `${path} must be an object of worker options, but got ${describe(options)}.`,
-    );
-  }
+  const names = knownOptions([...IN_APP_OPTIONS.keys()], { adviceFor });
+  const values = parseOptions(path, names, options, QueueConfigurationException);
   const given: Record<string, unknown> = {};
-  for (const [key, value] of Object.entries(options)) {
-    const option = IN_APP_OPTIONS.get(key);
-    if (option === undefined) {
-      throw new QueueConfigurationException(
-        `${path}: unknown option ${key}.${adviceForOption(key, [...IN_APP_OPTIONS.keys()])}`,
-      );
-    }
+  for (const [key, option] of IN_APP_OPTIONS) {
+    const value: unknown = Reflect.get(values, key);
     // `ConfigService` returns the text of a variable.
     if (typeof value === 'string') given[key] = readOption(option, `${path}.${key}`, value);
     else if (value !== undefined) given[key] = checkOption(option, `${path}.${key}`, value);

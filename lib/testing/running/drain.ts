@@ -10,7 +10,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { outboxOf, Relay } from '../../features/outbox/index.js';
-import { type EntriesOf, unknownOptions } from '../../internal/options.js';
+import { type EntriesOf, strictOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
@@ -41,7 +41,7 @@ export interface DrainOptions {
   readonly maxAttempts?: number;
 }
 
-const OPTIONS = v.object({
+const OPTIONS = strictOptions({
   connection: v.optional(v.unknown()),
   delayed: v.optional(v.unknown()),
   maxJobs: v.optional(LIMIT, 1_000),
@@ -64,7 +64,6 @@ const OPTIONS = v.object({
 export async function drain(app: ApplicationUnderTest, options: DrainOptions = {}): Promise<JobOutcome[]> {
   const application = applicationOf(app, 'drain()');
   const { delayed, maxJobs, maxAttempts } = parseArgument('drain()', OPTIONS, options);
-  for (const warning of unknownOptions('drain()', OPTIONS, options)) application.reporter.warn(warning);
   const connections = connectionsOf(application, options.connection);
   for (const connection of connections) {
     assertNoWorker(application, connection);

@@ -15,7 +15,7 @@ import {
   type StoredResult,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { must } from '../../internal/options.js';
+import { must, strictOptions } from '../../internal/options.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { cannotComplete, type CompleteOptions, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
@@ -26,7 +26,7 @@ import { requeue, SUCCEED } from './verdict.js';
 
 const OPTIONS = must(
   'an object with the open transaction as `transaction`',
-  v.looseObject({ transaction: v.nonNullish(v.unknown()) }),
+  strictOptions({ transaction: v.nonNullish(v.unknown()) }),
   { secret: true },
 );
 
