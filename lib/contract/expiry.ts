@@ -1,18 +1,5 @@
 // What the producer, the backends and the worker share about `expiresInSeconds` (ADR 0062).
 
-/**
- * A job that expires is pushed with this many `graceRounds`, on top of which its rounds are counted. A requeue keeps the
- * mark and an operator's retry resets it, which no other field of the header shows. Each further mark postpones the expiry
- * by a second that the job has spent in a chunk that was filling.
- */
-export const UNSTARTED_MARK = 1_000_000;
-
-/**
- * A job that wakes between its steps has more marks than any that expires, and loses them only by an operator's retry
- * (ADR 0070). A custom backend may store `graceRounds` in 32 bits.
- */
-export const WAKE_MARK = 2_001 * UNSTARTED_MARK;
-
 /** The key of a backend's own clock, which a test can move. It returns milliseconds since 1970. */
 export const CLOCK = Symbol('kinetis-queue:clock');
 

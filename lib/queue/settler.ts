@@ -5,8 +5,10 @@ import {
   failedSettlement,
   failedWrite,
   type FailureCause,
+  graceRoundsOf,
   type HeaderChanges,
   InvalidQueueArgumentException,
+  marksOf,
   type NewJob,
   parseArgument,
   POSITIVE_SECONDS,
@@ -15,7 +17,6 @@ import {
   type Settlement,
   type SettleOutcome,
   StaleJobHandleException,
-  WAKE_MARK,
 } from '../contract/index.js';
 import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
@@ -58,8 +59,8 @@ export class Settler {
       case 'retry':
         return releaseOf(job, verdict.delaySeconds, { attempts: header.attempts + 1 });
       case 'postpone': {
-        const mark = header.graceRounds >= WAKE_MARK ? WAKE_MARK : 0;
-        return releaseOf(job, verdict.delaySeconds, { graceRounds: mark + verdict.graceRounds });
+        const marks = { isWakeUp: marksOf(header).isWakeUp, postponedRounds: verdict.postponedRounds };
+        return releaseOf(job, verdict.delaySeconds, { graceRounds: graceRoundsOf(marks) });
       }
       case 'requeue':
         return releaseOf(job, verdict.delaySeconds, {});

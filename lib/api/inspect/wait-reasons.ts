@@ -2,10 +2,10 @@ import {
   type BrowsingBackend,
   canBrowse,
   hasGroups,
+  marksOf,
   QueueNotAdministrableException,
   type StepTimeline,
   type StoredJob,
-  UNSTARTED_MARK,
 } from '../../contract/index.js';
 import type { BatchNode } from '../../features/batches/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
@@ -104,7 +104,7 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
   const recordedDueAt = (status?.record?.updatedAt ?? 0) + (record?.delaySeconds ?? 0) * 1_000;
   const runAt = job.runAt ?? (!stored && recordedDueAt > (status?.now ?? 0) ? new Date(recordedDueAt) : null);
   if (runAt !== null) {
-    if (Number(stored?.header?.graceRounds) % UNSTARTED_MARK > 0)
+    if (marksOf(stored?.header).postponedRounds > 0)
       return reason(
         'not-rebuilt',
         `A worker has postponed it, because its class is unknown or has changed, or an encryption key is missing. It is tried again ${formatWhen(runAt)}.`,

@@ -3,13 +3,13 @@ import type { Message } from 'amqplib';
 import {
   DEFERRED_RANK,
   FIRST_VERSION,
+  graceRoundsOf,
   type HeaderChanges,
   type JobHeader,
+  marksOf,
   MAX_PRIORITY,
   MIN_PRIORITY,
   type RawHeader,
-  UNSTARTED_MARK,
-  WAKE_MARK,
 } from '../../contract/index.js';
 import type { QueueType } from './rabbitmq.options.js';
 
@@ -158,9 +158,9 @@ export function recordHistory(message: Message, queueType: QueueType): void {
 
 /** A job that may have started must not expire. A retry also removes the mark of a wake-up. */
 export function markStarted({ properties }: Message, { isRetry }: { readonly isRetry: boolean }): void {
-  const rounds: unknown = properties.headers?.['graceRounds'];
-  if (typeof rounds === 'number' && rounds >= UNSTARTED_MARK && (isRetry || rounds < WAKE_MARK))
-    properties.headers = { ...properties.headers, graceRounds: rounds % UNSTARTED_MARK };
+  const { postponedRounds, isUnstarted, isWakeUp } = marksOf(properties.headers as RawHeader);
+  if (isUnstarted || (isWakeUp && isRetry))
+    properties.headers = { ...properties.headers, graceRounds: graceRoundsOf({ postponedRounds }) };
 }
 
 function isCount(value: unknown): value is number {

@@ -1,15 +1,9 @@
 // Decides whether a message may ask for the claim on its job. An outdated message is acked without running, and a job whose
 // class has gained steps is replaced by a copy that has them.
-import { InvalidStepException, type JobBody, QueuedJob } from '../../contract/index.js';
+import { InvalidStepException, type JobBody, marksOf, QueuedJob } from '../../contract/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
-import {
-  hasMovedBefore,
-  isStaleDelivery,
-  isWakeUp,
-  KNOWN_STATUS,
-  SHORT_RETRY_MS,
-} from '../tracking/index.js';
+import { hasMovedBefore, isStaleDelivery, KNOWN_STATUS, SHORT_RETRY_MS } from '../tracking/index.js';
 import { stageOfChild } from './child-outcome.js';
 import { hasStopped, type RunView, wasForgotten } from './run-record.js';
 import type { SessionParts } from './session.js';
@@ -100,7 +94,7 @@ async function runOfMessage(steps: Steps, delivery: HeldDelivery): Promise<RunVi
   ]);
   if (status?.value?.state === 'waiting') KNOWN_STATUS.set(delivery, status);
   if (view === null) return null;
-  const mayBeLate = job.body.parent !== undefined && status?.value === null && isWakeUp(job.header);
+  const mayBeLate = job.body.parent !== undefined && status?.value === null && marksOf(job.header).isWakeUp;
   return mayBeLate && (await isLateChild(steps, job)) ? null : view;
 }
 

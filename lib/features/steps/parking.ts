@@ -1,11 +1,12 @@
 import * as v from 'valibot';
 import {
   canBrowse,
+  graceRoundsOf,
   type JobBody,
   keepsFailedJobs,
+  marksOf,
   type QueuedJob,
   type StoreOutcome,
-  WAKE_MARK,
 } from '../../contract/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
 import { secretsOf } from '../../jobs/index.js';
@@ -34,7 +35,6 @@ import {
   isActive,
   isFinished,
   isUndoing,
-  isWakeUp,
   type JobRecord,
   retriesStoppedSteps,
   type StatusView,
@@ -201,7 +201,7 @@ export class Parking {
   async admit(job: QueuedJob): Promise<RunView | null> {
     const { id, body, header } = job;
     const { records: statuses } = this.#tracker;
-    const message = { wake: body.steps?.wake, mayBeRetry: !isWakeUp(header) };
+    const message = { wake: body.steps?.wake, mayBeRetry: !marksOf(header).isWakeUp };
     const view = await this.change(id, async ({ value: run, now }) => {
       const isRetry = isAmbiguous(run, message) && retriesStoppedSteps(job, (await statuses.read(id)).value);
       return received(run, message, isRetry, now);
@@ -406,7 +406,7 @@ export class Parking {
     const isMarked = backend.capabilities.freeDeferral && keepsFailedJobs(backend);
     return {
       queue,
-      header: isMarked ? { ...header, graceRounds: WAKE_MARK } : header,
+      header: isMarked ? { ...header, graceRounds: graceRoundsOf({ isWakeUp: true }) } : header,
       body: { ...body, readyAt: Date.now(), steps: body.steps && { ...body.steps, wake } },
     };
   }

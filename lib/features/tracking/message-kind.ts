@@ -4,8 +4,8 @@ import {
   type FailureCause,
   type JobBody,
   type JobHeader,
+  marksOf,
   type QueuedJob,
-  WAKE_MARK,
 } from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
 import { type FailedDelivery, type JobRecord, timeOf } from './job-record.js';
@@ -60,14 +60,15 @@ export function kindOfMessage(message: Message, known: KnownOfJob): MessageKind 
   if (body.completed !== undefined) return 'ordinary';
   if (body.parent !== undefined && timeOf(body.pushedAt) < resumedAt) return 'outdated';
   if (stepsSeconds !== undefined && body.steps === undefined) return 'lacksSteps';
-  if (failure === undefined) return isWakeUp(header) ? 'wakeUp' : 'ordinary';
+  if (failure === undefined) return marksOf(header).isWakeUp ? 'wakeUp' : 'ordinary';
   return kindAfterFailure(message, failure);
 }
 
 function kindAfterFailure(message: Message, failure: KnownFailure): MessageKind {
   const { header } = message;
-  if (failure === 'lifted') return isWakeUp(header) ? 'wakeUp' : 'retry';
-  if (failure === 'stands' || isWakeUp(header)) return 'stillFailed';
+  const { isWakeUp } = marksOf(header);
+  if (failure === 'lifted') return isWakeUp ? 'wakeUp' : 'retry';
+  if (failure === 'stands' || isWakeUp) return 'stillFailed';
   if (failure === 'unrecorded') return looksRetried(header) ? 'retry' : 'stillFailed';
   if (isLaterCopyOfMember(message.body, failure.delivery)) return 'retry';
   return isOtherMessage(message.body, failure.delivery) ? 'stillFailed' : kindByCounters(message, failure);
@@ -97,11 +98,6 @@ function isLaterCopyOfMember({ batch, pushedAt }: JobBody, failed: FailedDeliver
 /** Whether a job with steps has failed, and in another of its messages than this one. */
 export function isOtherMessage({ steps }: JobBody, failed: FailedDelivery | undefined): boolean {
   return failed !== undefined && failed.wake !== steps?.wake;
-}
-
-/** An operator's retry removes the mark. */
-export function isWakeUp({ graceRounds }: JobHeader): boolean {
-  return graceRounds >= WAKE_MARK;
 }
 
 /** Whether a delivered message was requeued, rescheduled or retried before. On RabbitMQ it can miss the first time. */

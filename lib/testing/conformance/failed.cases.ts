@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { FailedJobs } from '../../api/index.js';
 import {
   type FailedJobsBackend,
+  graceRoundsOf,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
   type StoredFailedJob,
-  WAKE_MARK,
 } from '../../contract/index.js';
 import { SECOND, topic } from './conformance-case.js';
 import { allPages, at, expectEach, expectInvalid, expectSame } from './expect.js';
@@ -189,7 +189,11 @@ export const failedCases = [
   failedCase('a retry starts over with the same job', async (session) => {
     await session.settler.release(await session.pushAndTake('a', { priority: 0, maxAttempts: 3 }));
     await session.settler.defer(await session.take());
-    await session.settler.requeue(await session.take(), {}, { graceRounds: WAKE_MARK });
+    await session.settler.requeue(
+      await session.take(),
+      {},
+      { graceRounds: graceRoundsOf({ isWakeUp: true }) },
+    );
     const job = await session.take();
     await session.fail(job);
     expectSame(await storeOf(session).retryFailed(job.id, session.queue), 'retried', 'retryFailed()');

@@ -1,19 +1,17 @@
 // The rules of `expiresInSeconds` in a worker (ADR 0062). They do no I/O. If a job may have started, it does not expire.
 import {
   type Capabilities,
+  graceRoundsOf,
   JobExpiredException,
+  marksOf,
   type QueuedJob,
   type ReturnSettlement,
   type Settlement,
-  UNSTARTED_MARK,
-  WAKE_MARK,
 } from '../../contract/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
 import { canResend, copyOf, hasNeverStarted } from './resend.js';
 import { fail } from './verdict.js';
-
-const MOST_MARKS = WAKE_MARK / UNSTARTED_MARK - 1;
 
 export interface ExpiringDelivery extends HeldDelivery {
   /** The result of `expiryOf()` for the job as it arrived, plus the time that its chunk took to fill. */
@@ -28,9 +26,9 @@ export function expiryOf(
   const { dueAt, expiresInSeconds } = body;
   if (dueAt === undefined || expiresInSeconds === undefined) return null;
   if (header.attempts > 0 || header.deferrals > 0) return null;
-  // Without `freeDeferral`, the backend does not store the mark.
-  if (freeDeferral && header.graceRounds < UNSTARTED_MARK) return null;
-  const extraSeconds = freeDeferral ? Math.floor(header.graceRounds / UNSTARTED_MARK) - 1 : 0;
+  const { isUnstarted, extraSeconds } = marksOf(header);
+  // Without `freeDeferral`, the backend does not store the marks.
+  if (freeDeferral && !isUnstarted) return null;
   // Version 0.2.0 fired a stored schedule without renewing the due time.
   return Math.max(dueAt, body.schedule?.at ?? 0) + (expiresInSeconds + extraSeconds) * 1_000;
 }
@@ -56,12 +54,11 @@ export function keepingExpiry(
   const { header, body } = job;
   const fillMs = Math.round((expiresAt ?? 0) - (expiryOf(job, capabilities) ?? expiresAt ?? 0));
   if (capabilities.freeDeferral) {
-    const marks = Math.min(
-      Math.floor(header.graceRounds / UNSTARTED_MARK) + Math.ceil(fillMs / 1_000),
-      MOST_MARKS,
-    );
-    const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
-    const graceRounds = rounds + (hasNeverStarted(delivery) ? marks * UNSTARTED_MARK : 0);
+    const graceRounds = graceRoundsOf({
+      postponedRounds: marksOf({ ...header, ...changes }).postponedRounds,
+      isUnstarted: hasNeverStarted(delivery),
+      extraSeconds: marksOf(header).extraSeconds + Math.ceil(fillMs / 1_000),
+    });
     return { ...release, changes: { graceRounds } };
   }
   if (!canResend(delivery, capabilities, delaySeconds)) return release;

@@ -1,6 +1,6 @@
 // Jobs cannot be fetched by class, so all workers of a queue compete for a postponed job. This tilts the odds towards the workers
 // that can run it, and bounds the time that the others spend on it (ADR 0013).
-import { type QueuedJob, UNSTARTED_MARK } from '../../contract/index.js';
+import { marksOf, type QueuedJob } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 
 /** A worker lets the others go first for this long after a postponement. */
@@ -59,7 +59,7 @@ export class PostponementPace {
 
   /** Call when the worker has received a job whose class it has. */
   received({ header }: QueuedJob): void {
-    if (header.graceRounds % UNSTARTED_MARK > 0) this.#tookOverAt = performance.now();
+    if (marksOf(header).postponedRounds > 0) this.#tookOverAt = performance.now();
   }
 
   /** Call when the worker could rebuild a job. */

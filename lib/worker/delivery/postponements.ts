@@ -1,9 +1,9 @@
 // Old and new code run together during a deploy, so a job that one worker cannot rebuild waits for another (ADR 0013).
-import { nowOn, type QueueBackend, type QueuedJob, UNSTARTED_MARK } from '../../contract/index.js';
+import { marksOf, nowOn, type QueueBackend, type QueuedJob } from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
 import { PostponementPace } from './postponement-pace.js';
 
-/** The longest delay. It is also the unit of `graceRounds`, which every release reads as the time that a job has waited. */
+/** The longest delay. It is also the unit of `postponedRounds`, which stored jobs have, so it cannot change. */
 const ROUND_SECONDS = 30;
 /** A worker that has the class finds the job only while it is due, so the delay stays small compared with the wait so far. */
 const SHARE_OF_WAIT = 0.05;
@@ -66,7 +66,7 @@ export class Postponements {
 
   /** Resolves with the verdict when it is time to send it. */
   whenDue(job: QueuedJob, verdict: Verdict): Verdict | Promise<Verdict> {
-    const wasPostponed = job.header.graceRounds % UNSTARTED_MARK > 0 || this.#hasReturned(job);
+    const wasPostponed = marksOf(job.header).postponedRounds > 0 || this.#hasReturned(job);
     const { freeDeferral, delayGranularitySeconds } = this.#backend.capabilities;
     if (!freeDeferral || !wasPostponed) return verdict;
     return this.pace.holdJob(delayGranularitySeconds * 1_000)?.then(() => verdict) ?? verdict;
@@ -95,10 +95,10 @@ export class Postponements {
   #postpone(job: QueuedJob, error: unknown, graceSeconds: number): Verdict | null {
     const { capabilities } = this.#backend;
     const now = nowOn(this.#backend);
-    const { serial, attempts, deferrals, graceRounds } = job.header;
+    const { serial, attempts, deferrals } = job.header;
     const runs = attempts + deferrals;
     // A backend that counts every delivery as an attempt does not store the rounds.
-    const rounds = capabilities.freeDeferral ? graceRounds % UNSTARTED_MARK : attempts;
+    const rounds = capabilities.freeDeferral ? marksOf(job.header).postponedRounds : attempts;
     const seen = this.#recall(job, { rounds, runs }, now);
     // A single round may only be the mark of a postponed job.
     const storedSeconds = rounds > 1 || !capabilities.freeDeferral ? rounds * ROUND_SECONDS : 0;
@@ -117,7 +117,7 @@ export class Postponements {
       action: 'postpone',
       error,
       delaySeconds,
-      graceRounds: nextRounds,
+      postponedRounds: nextRounds,
       refundsStart: true,
       isRoutine: !this.#mayLog(job.class, now),
     };

@@ -100,7 +100,7 @@ export class Reporter {
       const args = redactArguments(definition, job.args);
       this.#log.job('error', 'job.failed', job, durationMs, { cause: verdict.cause, error, stack, args });
     } else if (verdict.action === 'postpone') {
-      const { delaySeconds, graceRounds, isRoutine } = verdict;
+      const { delaySeconds, postponedRounds: graceRounds, isRoutine } = verdict;
       const level = isRoutine ? 'debug' : 'warn';
       this.#log.job(level, 'job.not-rebuilt', job, durationMs, { delaySeconds, graceRounds, error });
     } else {

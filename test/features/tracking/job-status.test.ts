@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { type JobBody, type JobHeader, type QueuedJob, WAKE_MARK } from '../../../lib/contract/index.js';
+import { graceRoundsOf, type JobBody, type JobHeader, type QueuedJob } from '../../../lib/contract/index.js';
 import type { JobRecord, StatusView } from '../../../lib/features/tracking/job-record.js';
 import * as status from '../../../lib/features/tracking/job-status.js';
 import {
@@ -219,7 +219,7 @@ describe('the status', () => {
 
 describe('a message', () => {
   const retry = message({ serial: 8 });
-  const wakeUp = message({ serial: 8, graceRounds: WAKE_MARK });
+  const wakeUp = message({ serial: 8, graceRounds: graceRoundsOf({ isWakeUp: true }) });
   const laterCopy = message({}, { batch: { index: 0 }, pushedAt: new Date(2_000).toISOString() });
 
   it.for<[MessageKind, string, QueuedJob, JobRecord | null, object?]>([
