@@ -17,6 +17,7 @@ import {
   ONE_GROUP,
   parseArgument,
   type PausingBackend,
+  QUEUE_OPTION,
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
@@ -46,7 +47,7 @@ import {
   trackingFailedJobs,
   trackingRemovals,
 } from '../features/tracking/index.js';
-import { oneOf } from '../internal/options.js';
+import { oneOf, strictOptions } from '../internal/options.js';
 import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import { checkedBacklogs, checkedExplanation, findingsOf, type HealthFinding } from './findings/index.js';
 import {
@@ -66,6 +67,8 @@ import { asFailedJobs } from './dead-letters.js';
 import type { Queue } from './queue.js';
 import { QueueSchedules } from './queue-schedules.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
+
+const LIMITS_OPTIONS = strictOptions({ groups: v.optional(LIMIT, 10) });
 
 /**
  * Manages failed jobs, browses stored and finished jobs, and pauses and resumes queues. An operation that the backend does
@@ -113,8 +116,8 @@ export class QueueAdmin {
   }
 
   /** Cancels a tracked job, or removes any other that is waiting. Returns false if it could not. `queue` shortens the search. */
-  async cancel(id: string, { queue }: Pick<JobQuery, 'queue'> = {}): Promise<boolean> {
-    const job = await this.#find('cancel()', id, queue);
+  async cancel(id: string, options: Pick<JobQuery, 'queue'> = {}): Promise<boolean> {
+    const job = await this.#find('cancel()', id, options);
     if (job instanceof TrackedJob) return job.cancel();
     if (job === null) return false;
     if (await this.#connection.staging?.removeJob(job.queue, id)) return true;
@@ -125,16 +128,17 @@ export class QueueAdmin {
   async reschedule(
     id: string,
     time: RescheduleOptions,
-    { queue }: Pick<JobQuery, 'queue'> = {},
+    options: Pick<JobQuery, 'queue'> = {},
   ): Promise<boolean> {
     const delaySeconds = delayOf(time);
-    const job = await this.#find('reschedule()', id, queue);
+    const job = await this.#find('reschedule()', id, options);
     if (job instanceof TrackedJob) return job.reschedule(time);
     return (job && (await rescheduleStored(this.#connection, job, delaySeconds))) ?? false;
   }
 
-  async #find(call: string, id: string, queue: string | undefined) {
-    parseArgument(call, v.object({ id: JOB_ID, queue: v.optional(NAME) }), { id, queue });
+  async #find(call: string, id: string, options: Pick<JobQuery, 'queue'>) {
+    parseArgument(`${call}: id`, JOB_ID, id);
+    const { queue } = parseArgument(call, QUEUE_OPTION, options);
     if (this.#connection.hasStateStore && (await this.#tracker.status(id)))
       return new TrackedJob(this.#tracker, id);
     return (await locate(this.#connection, { id, queue, scanAll: true })).stored;
@@ -246,9 +250,10 @@ export class QueueAdmin {
   }
 
   /** Returns the limits of a queue, the one that holds it back, and its largest groups. `groups` defaults to 10. */
-  async limits(queue: string, { groups = 10 }: { readonly groups?: number } = {}): Promise<LimitStatus> {
+  async limits(queue: string, options: { readonly groups?: number } = {}): Promise<LimitStatus> {
     parseArgument('limits(): queue', NAME, queue);
-    return this.#connection.feature(Limits).status(queue, parseArgument('limits(): groups', LIMIT, groups));
+    const { groups } = parseArgument('limits()', LIMITS_OPTIONS, options);
+    return this.#connection.feature(Limits).status(queue, groups);
   }
 
   /**
@@ -321,7 +326,7 @@ export interface ClearOptions {
   readonly olderThanSeconds?: number | undefined;
 }
 
-const CLEAR_OPTIONS = v.optional(deletionOptions({ state: v.optional(oneOf('ready', 'delayed')) }), {});
+const CLEAR_OPTIONS = deletionOptions({ state: v.optional(oneOf('ready', 'delayed')) });
 
 /**
  * Clears queues. Injecting it throws `QueueNotClearableException` if the backend cannot. It is separate from `Queue`, so
@@ -342,18 +347,13 @@ export class ClearableQueue {
     this.#connection = connection;
   }
 
-  /** Deletes the ready, delayed and parked jobs that match the options. Returns how many it deleted. */
-  clear(queue: string, options: ClearOptions | undefined): Promise<number>;
-  /** Deletes the ready, delayed and parked jobs, and returns how many. Tracked jobs become cancelled, except on a broker. */
-  clear(queue: string): Promise<number>;
-  async clear(queue: string, options?: unknown, collection?: unknown): Promise<number> {
+  /**
+   * Deletes the ready, delayed and parked jobs, or those that match the options, and returns how many. Tracked jobs become
+   * cancelled, except on a broker.
+   */
+  async clear(queue: string, options: ClearOptions = {}): Promise<number> {
     parseArgument('clear(): queue', NAME, queue);
-    // As a callback, this method gets an index, or a key and its collection. A larger number alone is more likely an age.
-    const isCallback =
-      (typeof options === 'number' && options < 60) ||
-      (typeof options !== 'object' && Symbol.iterator in Object(collection));
-    const given = parseArgument('clear()', CLEAR_OPTIONS, isCallback ? undefined : options);
-    return clearWithOptions(this.#connection, queue, given);
+    return clearWithOptions(this.#connection, queue, parseArgument('clear()', CLEAR_OPTIONS, options));
   }
 }
 

@@ -1,7 +1,13 @@
-import { hasEncryptedArguments, MissingEncryptionKeyException, QueuedJob } from '../contract/index.js';
+import {
+  hasEncryptedArguments,
+  MissingEncryptionKeyException,
+  parseArgument,
+  QueuedJob,
+} from '../contract/index.js';
 import { isLocked, MISSING_KEY_DELAY_SECONDS, whyLocked } from '../encryption/index.js';
 import { secretsOf } from '../jobs/index.js';
 import type { DelayOption, QueueConnection, ReserveResult } from '../queue/index.js';
+import { SIGNAL_OPTION } from '../state/index.js';
 import type { Queue } from './queue.js';
 
 /**
@@ -29,7 +35,7 @@ export class QueueConsumer {
     queues: readonly string[],
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<QueuedJob | null> {
-    const signal = options.signal ?? new AbortController().signal;
+    const { signal = new AbortController().signal } = parseArgument('pop()', SIGNAL_OPTION, options);
     const start = performance.now();
     for (let seconds = timeoutSeconds; ;) {
       const job = await this.#connection.pop(seconds, queues, signal);

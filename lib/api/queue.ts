@@ -1,9 +1,8 @@
-import * as v from 'valibot';
 import {
   InvalidQueueArgumentException,
   JOB_ID,
-  NAME,
   parseArgument,
+  QUEUE_OPTION,
   type QueueCounts,
   UNIQUE_KEY,
 } from '../contract/index.js';
@@ -23,7 +22,6 @@ import { Debouncer } from '../features/debounce/index.js';
 import { type FoundJob, Keys } from '../features/keys/index.js';
 import { onlyClass, TrackedJob, Tracker } from '../features/tracking/index.js';
 import { describeType } from '../internal/describe.js';
-import { strictOptions } from '../internal/options.js';
 import {
   type AnyJobClass,
   type ByUsage,
@@ -69,8 +67,6 @@ export interface FindOptions {
   /** Defaults to the queue of the job's class, or else to `default`. */
   readonly queue?: string;
 }
-
-const FIND_OPTIONS = strictOptions({ queue: v.optional(NAME) });
 
 /**
  * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
@@ -199,7 +195,7 @@ export class Queue {
     const call = 'find()';
     parseArgument(`${call}: uniqueKey`, UNIQUE_KEY, uniqueKey);
     const definition = typeof second === 'function' ? definitionOfClass(call, second) : null;
-    const options = parseArgument(call, FIND_OPTIONS, definition === null ? second : third);
+    const options = parseArgument(call, QUEUE_OPTION, definition === null ? second : third);
     const connection = definition === null ? this.connection : this.#route({ definition, call });
     const found = await connection
       .feature(Keys)

@@ -10,6 +10,7 @@ import {
   MAX_FAILED_SCAN,
   NAME,
   parseArgument,
+  QUEUE_OPTION,
   type QueuedJob,
   QueueNotAdministrableException,
   type RetryAllResult,
@@ -117,11 +118,13 @@ export interface BrowseOptions {
 
 type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
 
-const QUEUE = { queue: v.optional(NAME) };
-const QUEUE_OPTION = strictOptions(QUEUE);
-const LIST_OPTIONS = strictOptions({ ...QUEUE, ...PAGE, filter: v.optional(strictOptions(JOB_FILTER), {}) });
+const LIST_OPTIONS = strictOptions({
+  ...QUEUE_OPTION.entries,
+  ...PAGE,
+  filter: v.optional(strictOptions(JOB_FILTER), {}),
+});
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
-const FLUSH_OPTIONS = deletionOptions(QUEUE);
+const FLUSH_OPTIONS = deletionOptions(QUEUE_OPTION.entries);
 const BROWSE_QUERY = strictOptions({
   queue: NAME,
   ...PAGE,

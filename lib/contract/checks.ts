@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { describe } from '../internal/describe.js';
-import { integer, must, parseOptions, positive, type Schema } from '../internal/options.js';
+import { integer, must, parseOptions, positive, type Schema, strictOptions } from '../internal/options.js';
 import { InvalidQueueArgumentException } from './exceptions.js';
 
 /** The rule of SQS standard queues. It is the strictest of all backends, so a valid name is portable. */
@@ -24,6 +24,9 @@ export function isName(value: unknown): value is string {
 /** The name of a queue or a connection. */
 export const NAME = must('a name of 1 to 80 letters, digits, "_" or "-"', v.custom<string>(isName));
 
+/** The options of a call that can be narrowed to one queue. */
+export const QUEUE_OPTION = strictOptions({ queue: v.optional(NAME) });
+
 export const QUEUE_NAMES: Schema<readonly string[]> = v.pipe(
   must('an array of queue names', v.array(NAME)),
   v.check(
@@ -42,6 +45,8 @@ export const DELAY_SECONDS = must(
 );
 
 export const POSITIVE_SECONDS = positive('seconds', MAX_DELAY_SECONDS);
+
+export const SECONDS_OPTION = strictOptions({ seconds: POSITIVE_SECONDS });
 
 export const TIMEOUT_SECONDS = must(
   'a positive number of seconds, or 0 to wait forever',

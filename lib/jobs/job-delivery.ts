@@ -1,4 +1,10 @@
-import { InvalidQueueArgumentException, InvalidStepException, type QueuedJob } from '../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  InvalidStepException,
+  parseArgument,
+  type QueuedJob,
+  SECONDS_OPTION,
+} from '../contract/index.js';
 import { mayBeIgnored } from '../internal/observed-promise.js';
 import type { JobSteps } from './job-steps.js';
 
@@ -153,7 +159,10 @@ export class JobDelivery {
    * @throws InvalidQueueArgumentException if `seconds` is invalid
    */
   extend(options: { readonly seconds: number }): Promise<void> {
-    return this.#call('extend()', () => this.#fields.extend(options.seconds));
+    return this.#call('extend()', async () => {
+      const { seconds } = parseArgument('extend()', SECONDS_OPTION, options);
+      await this.#fields.extend(seconds);
+    });
   }
 
   /**
@@ -184,7 +193,8 @@ export class JobDelivery {
           `pauseGroup(): this ${this.name} job has no group. Give it one with @Job({ group }), or use pauseQueue().`,
         );
       }
-      await this.#fields.pauseFor?.('pauseGroup()', this.group, options.seconds);
+      const { seconds } = parseArgument('pauseGroup()', SECONDS_OPTION, options);
+      await this.#fields.pauseFor?.('pauseGroup()', this.group, seconds);
     });
   }
 
@@ -194,9 +204,10 @@ export class JobDelivery {
    * @throws InvalidQueueArgumentException if the connection's `limits` do not list the queue, or `seconds` is invalid
    */
   pauseQueue(options: { readonly seconds: number }): Promise<void> {
-    return this.#call('pauseQueue()', async () =>
-      this.#fields.pauseFor?.('pauseQueue()', null, options.seconds),
-    );
+    return this.#call('pauseQueue()', async () => {
+      const { seconds } = parseArgument('pauseQueue()', SECONDS_OPTION, options);
+      await this.#fields.pauseFor?.('pauseQueue()', null, seconds);
+    });
   }
 
   /**

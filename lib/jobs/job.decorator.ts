@@ -1,6 +1,6 @@
 import 'reflect-metadata';
 import { JobDeclarationException } from '../contract/index.js';
-import { parseOptions } from '../internal/options.js';
+import { type EntriesOf, parseOptions, strictOptions } from '../internal/options.js';
 import type { DeclarationMismatch } from './arguments/arg.decorator.js';
 import { planConstructor } from './arguments/plan-constructor.js';
 import {
@@ -12,7 +12,7 @@ import {
   storeDefinition,
 } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import { JOB_OPTIONS, type JobOptions, type WithAsyncBackoff } from './job-options.js';
+import { INJECT, JOB_OPTIONS, type JobOptions, type WithAsyncBackoff } from './job-options.js';
 import {
   type CheckedDecorator,
   type JobClasses,
@@ -22,6 +22,7 @@ import {
 } from './provider-marks.js';
 
 const ON_FAILED = 'kinetis-queue:on-job-failed';
+const ON_FAILED_OPTIONS = strictOptions({ inject: INJECT } satisfies EntriesOf<OnJobFailedOptions>);
 
 /**
  * Makes a class a job. Its instances can be pushed, and a worker runs them if `provideJobs()` registers the class. A class
@@ -113,6 +114,12 @@ export function OnJobFailed(given: JobClasses | OnJobFailedOptions = {}) {
       return;
     }
     assertInstanceMethod('@OnJobFailed()', 'failed', prototype, key);
+    parseOptions(
+      `@OnJobFailed() on ${titleOf(prototype, key)}`,
+      ON_FAILED_OPTIONS,
+      given,
+      JobDeclarationException,
+    );
     Reflect.defineMetadata(ON_FAILED, given, prototype);
   };
 }

@@ -1,3 +1,4 @@
+import * as v from 'valibot';
 import {
   type AckSettlement,
   DEFERRED_RANK,
@@ -11,17 +12,20 @@ import {
   marksOf,
   type NewJob,
   parseArgument,
-  POSITIVE_SECONDS,
   type QueueBackend,
   type QueuedJob,
   type Settlement,
   type SettleOutcome,
   StaleJobHandleException,
+  SECONDS_OPTION,
 } from '../contract/index.js';
+import { strictOptions } from '../internal/options.js';
 import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
 import type { Verdict } from './feature.js';
 import type { JobWriter } from './pusher.js';
+
+const DELAY_OPTION = strictOptions({ delaySeconds: v.optional(DELAY_SECONDS, 0) });
 
 /** The delay before a released or deferred job is delivered again. */
 export interface DelayOption {
@@ -126,8 +130,8 @@ export class Settler {
     await this.#settle(job, this.settlementOf(job, { action: 'fail', error, cause }, secrets));
   }
 
-  async extend(job: QueuedJob, { seconds }: { readonly seconds: number }): Promise<void> {
-    parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds);
+  async extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
+    const { seconds } = parseArgument('extend()', SECONDS_OPTION, options);
     if (!this.#backend.capabilities.extend) {
       throw new InvalidQueueArgumentException(
         `extend(): the backend "${this.#backend.driver}" has no leases. A delivery lasts as long as its connection, ` +
@@ -165,9 +169,9 @@ export class Settler {
     return this.attempt(job, { ...ack, followUps: [] });
   }
 
-  #parseDelay(call: string, { delaySeconds = 0 }: DelayOption): number {
+  #parseDelay(call: string, options: DelayOption): number {
     const { driver, capabilities } = this.#backend;
-    parseArgument(`${call}: delaySeconds`, DELAY_SECONDS, delaySeconds);
+    const { delaySeconds } = parseArgument(call, DELAY_OPTION, options);
     if (delaySeconds <= capabilities.maxReleaseDelaySeconds) return delaySeconds;
     throw new InvalidQueueArgumentException(
       `${call}: delaySeconds must be at most ${capabilities.maxReleaseDelaySeconds} on the backend "${driver}", ` +

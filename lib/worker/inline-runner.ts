@@ -1,11 +1,4 @@
-import {
-  decodeItem,
-  type JobSpan,
-  type NewJob,
-  parseArgument,
-  POSITIVE_SECONDS,
-  type QueuedJob,
-} from '../contract/index.js';
+import { decodeItem, type JobSpan, type NewJob, type QueuedJob } from '../contract/index.js';
 import { cannotComplete, JobDelivery } from '../jobs/index.js';
 import { Chains, TelemetryGuard, type Verdict } from '../queue/index.js';
 import { throughMiddleware } from './delivery/middleware.js';
@@ -62,9 +55,8 @@ export class InlineRunner {
       connection,
       maxAttempts: job.maxAttempts ?? 0,
       signal: new AbortController().signal,
-      extend: async (seconds) => void parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds),
+      extend: async () => {},
       ...(definition?.isolated && { complete: () => Promise.reject(cannotComplete(job.class)) }),
-      pauseFor: async (call, _, seconds) => void parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds),
       warn: (event, call, error) => this.#log.job('warn', event, job, null, { call, ...errorFields(error) }),
       warnOfObservable: (warning) => this.#log.observableIgnored(warning),
     });

@@ -12,6 +12,7 @@ import {
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { knownOptions, parseOptions } from '../../internal/options.js';
 import { onStopSignals } from '../../internal/signals.js';
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
@@ -79,10 +80,16 @@ export async function runWorker(module: ApplicationModule, options: RunWorkerOpt
   return code;
 }
 
+const OPTIONS = knownOptions(['logger', 'bufferLogs', 'instrument', 'configure', 'argv', 'env', 'exit'], {
+  adviceFor: (key) =>
+    Object.hasOwn(WORKER_OPTIONS, key) ? 'Set it with a flag or a variable, which --help lists.' : undefined,
+});
+
 async function run(module: ApplicationModule, options: RunWorkerOptions): Promise<number> {
   const { argv = mainScript().args, env = process.env } = options;
   let given: GivenWorkerOptions;
   try {
+    parseOptions('runWorker()', OPTIONS, options, QueueConfigurationException);
     const flags = readFlags(WORKER_OPTIONS, argv);
     if (flags.help) {
       process.stdout.write(workerHelp());

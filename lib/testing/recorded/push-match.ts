@@ -1,6 +1,12 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { type GroupName, InvalidQueueArgumentException, type StoredBackoff } from '../../contract/index.js';
-import { describe } from '../../internal/describe.js';
+import {
+  type GroupName,
+  InvalidQueueArgumentException,
+  parseArgument,
+  type StoredBackoff,
+} from '../../contract/index.js';
+import { didYouMean } from '../../internal/near-miss.js';
+import { knownOptions } from '../../internal/options.js';
 import { isPlainObject } from '../../jobs/arguments/wire-value.js';
 import {
   encodeArguments,
@@ -84,6 +90,11 @@ const KNOWN: readonly string[] = [
   'metadata',
 ] satisfies (keyof PushExpectation)[];
 
+const EXPECTATION = knownOptions(KNOWN, {
+  adviceFor: (key) =>
+    `Put the arguments of the job in args, or the fields of a defineJob() in data.${didYouMean(key, KNOWN)}`,
+});
+
 export type PushTest = (push: RecordedPush, definition: JobDefinition) => boolean;
 
 /** Compiles a match. `target` is the class of all candidate pushes, or null if they have several. */
@@ -103,18 +114,7 @@ export function testOf<J>(match: PushMatch<J>, target: JobDefinition | null, wha
 }
 
 function checkExpectation(expected: PushExpectation, target: JobDefinition | null, what: string): void {
-  const known = KNOWN.join(', ');
-  if (typeof expected !== 'object' || expected === null) {
-    throw new InvalidQueueArgumentException(
-      `${what} takes a job, a function or an object with some of ${known}, but got ${describe(expected)}.`,
-    );
-  }
-  for (const key of Object.keys(expected)) {
-    if (KNOWN.includes(key)) continue;
-    throw new InvalidQueueArgumentException(
-      `${what}: "${key}" is unknown. Use ${known}, and put the arguments of the job in args, or the fields of a defineJob() in data.`,
-    );
-  }
+  parseArgument(what, EXPECTATION, expected);
   if (target === null) return;
   const names = target.args.map(({ property }) => property);
   if (expected.data !== undefined && !names.includes('data')) {

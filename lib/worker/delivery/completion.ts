@@ -74,7 +74,7 @@ export class Completion {
   async complete(options: CompleteOptions): Promise<void> {
     const { job, definition, lease, signal, state } = this.#delivery;
     if (definition?.isolated !== undefined) throw cannotComplete(job.class);
-    parseArgument('complete(): options', OPTIONS, options);
+    parseArgument('complete()', OPTIONS, options);
     if (job.body.steps !== undefined) {
       throw new InvalidStepException(
         "complete() cannot end a job that has steps. Store the step's idempotencyKey in the transaction, or call " +

@@ -2,8 +2,6 @@ import {
   type JobSpan,
   LeaseLostException,
   nowOn,
-  parseArgument,
-  POSITIVE_SECONDS,
   QueuedJob,
   QueueServerException,
   StaleJobHandleException,
@@ -535,7 +533,6 @@ export class Delivery implements HeldDelivery {
   }
 
   async extend(seconds: number): Promise<void> {
-    parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds);
     await this.lease?.extend(seconds);
   }
 
