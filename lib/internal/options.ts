@@ -105,7 +105,7 @@ export function knownOptions(
 }
 
 /** It can follow any other schema in a pipe. */
-type OptionsSchema<Entries extends v.ObjectEntries> = v.GenericSchema<
+export type OptionsSchema<Entries extends v.ObjectEntries> = v.GenericSchema<
   any,
   v.InferOutput<v.ObjectSchema<Entries, undefined>>
 > & { readonly entries: Entries };
