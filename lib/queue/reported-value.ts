@@ -14,7 +14,8 @@ const MAX_BYTES = { result: 256 * 1_024, progress: 16 * 1_024 } as const;
 export const MAX_LOG_LINES = 200;
 
 const ADVICE = {
-  result: 'Return plain objects and arrays, which may contain dates, bigints and buffers.',
+  result:
+    'Return plain objects and arrays, which may contain dates, bigints and buffers. Convert a value such as a Decimal to a string.',
   progress: 'Report JSON data or dates.',
 } as const;
 

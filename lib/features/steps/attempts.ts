@@ -2,7 +2,6 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import {
   DeferJobException,
-  FailJobException,
   InvalidStepException,
   type StoredBackoff,
   type StoredResult,
@@ -246,8 +245,7 @@ async function afterError(
   const attempts = (step.attempts ?? 0) + 1;
   const outcome = failed(error, session.secrets());
   const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
-  const isFatal = error instanceof FailJobException || error instanceof UnserializableResultException;
-  if (isFatal || isOverdue || attempts >= (work.maxAttempts ?? delivery.maxAttempts)) {
+  if (outcome.isFatal || isOverdue || attempts >= (work.maxAttempts ?? delivery.maxAttempts)) {
     if (work.type === 'undo') log.job('error', 'job.undo-failed', delivery.job, null, fields);
     else log.job('warn', 'job.step-threw', delivery.job, null, fields);
     return { ...step, ...outcome, attempts, finishedAt: session.now };

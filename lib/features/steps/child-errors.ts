@@ -31,6 +31,7 @@ export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict, key
   const exactError = {
     thrown: keyring.encrypt(PURPOSES.childError, thrown),
     secrets: keyring.encrypt(PURPOSES.childSecrets, secrets),
+    isFatal: verdict.cause === 'fatal' || undefined,
   };
   claim.extra = { ...claim.extra, exactError };
 }
@@ -47,7 +48,8 @@ export function failedByChild(
   parentSecrets: readonly string[],
   keyring: Keyring,
 ): Partial<StoredStep> {
-  const step = failed({ name, message }, parentSecrets);
+  const isFatal = exact?.isFatal ?? (name === UnserializableResultException.name || undefined);
+  const step = { ...failed({ name, message }, parentSecrets), isFatal };
   if (exact === undefined) {
     const Own = OWN_ERRORS.find((each) => each.name === name);
     return Own ? { ...step, thrown: { ...step.thrown, code: new Own('').code } } : step;

@@ -3,7 +3,7 @@
 import { types } from 'node:util';
 import { isDataClass } from '../../jobs/arguments/tagged-codec.js';
 import { defineOwn, isPlainObject } from '../../jobs/arguments/wire-value.js';
-import { parseClass } from '../../jobs/constructor/syntax.js';
+import { ownerOf, parseClass } from '../../jobs/constructor/syntax.js';
 
 /** A deeper value or a longer array cannot be stored anyway. */
 const MAX_LEVELS = 32;
@@ -14,7 +14,7 @@ const checkedPrototypes = new WeakMap<object, boolean>();
 
 /**
  * Replaces each instance in a value with a plain object of its data fields, and `undefined` in an array with null. A part with
- * getters or hidden state stays as it is, so that the codec rejects it and says where it is.
+ * getters or hidden state stays as it is, so that the codec rejects it and says where it is. So does one that stands for a primitive.
  */
 export function dataFieldsOf(root: unknown): unknown {
   const copies = new Map<object, object>();
@@ -41,7 +41,7 @@ function elementsOf(array: readonly unknown[]): Field[] | null {
 
 function fieldsOf(object: object): Field[] | null {
   if (isMysqlColumn(object)) return Object.entries(object.inspect());
-  if (!hasDataClass(object) || hasGettersOrSymbols(object)) return null;
+  if (!hasDataClass(object) || hasGettersOrSymbols(object) || standsForPrimitive(object)) return null;
   const fields = Object.entries(object);
   if (fields.length < Object.getOwnPropertyNames(object).length) return null;
   if (isPlainObject(object)) return fields;
@@ -67,8 +67,18 @@ function isInspectable(value: unknown): value is object {
 }
 
 function hasFunction(value: unknown, levels: number): boolean {
-  if (levels === 0 || !isInspectable(value)) return typeof value === 'function';
+  // A Decimal of big.js has a function in the field `constructor`, but must not be dropped like a part of a driver.
+  if (levels === 0 || !isInspectable(value) || standsForPrimitive(value)) return typeof value === 'function';
   return descriptorsOf(value).some((field) => hasFunction(field.value, levels - 1));
+}
+
+/** Such as a Decimal. Its copy would turn into NaN or "[object Object]" wherever the handler uses it. */
+function standsForPrimitive(object: object): boolean {
+  // Only `Object.prototype` has no prototype. It is not compared, because Jest has its own.
+  const owner = ownerOf(object, 'valueOf');
+  const isOverridden = owner !== null && Reflect.getPrototypeOf(owner) !== null;
+  const valueOf: unknown = isOverridden && Reflect.getOwnPropertyDescriptor(owner, 'valueOf')?.value;
+  return typeof valueOf === 'function' || ownerOf(object, Symbol.toPrimitive) !== null;
 }
 
 function hasGettersOrSymbols(object: object): boolean {

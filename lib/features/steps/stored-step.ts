@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  FailJobException,
   type FailureCause,
   InvalidStepException,
   StepFailedException,
@@ -42,6 +43,8 @@ export interface ShownStep {
 export interface StoredStep extends ShownStep {
   readonly value?: StoredResult | undefined;
   readonly thrown?: StoredError | Ciphertext | undefined;
+  /** The step has failed in a way that no retry fixes. If that fails the job, its cause is `fatal`. */
+  readonly isFatal?: true | undefined;
   readonly hasUndo?: true | undefined;
   /** The step has an undo and may have taken effect, but no value is stored. */
   readonly isUncertain?: true | undefined;
@@ -98,7 +101,14 @@ export function succeeded({ result, exactResult }: StoredResult) {
 export function failed(thrown: unknown, secrets: readonly string[]) {
   const { name, message } = summaryOf(thrown, secrets);
   const error = { name, message: storable(message, 2 * MAX_SHOWN_LENGTH) };
-  return { state: 'failed', error, thrown: storedError(thrown, secrets) } as const;
+  // A step whose value cannot be stored has taken effect, and a retry would repeat that.
+  const isFatal = thrown instanceof FailJobException || thrown instanceof UnserializableResultException;
+  return {
+    state: 'failed',
+    error,
+    thrown: storedError(thrown, secrets),
+    isFatal: isFatal || undefined,
+  } as const;
 }
 
 /** Copies the data of a signal or a cursor. Returns null if it is not serializable or is too large. */

@@ -63,9 +63,12 @@ export async function decide(session: Session, state: StepsDelivery, given: Verd
   if (waiting !== undefined) return waiting;
   if (ending?.how === 'halted' && !(ending.error instanceof Interruption))
     return afterFailure(session, state, { action: 'fail', error: ending.error, cause: 'fatal' });
-  // The step has used its attempts, and a replay would only throw its error again.
-  if (given.action === 'retry' && given.error instanceof StepFailedException)
-    return afterFailure(session, state, { action: 'fail', error: given.error, cause: 'exhausted' });
+  // The step has failed permanently, and a replay would only throw its error again.
+  const hasThrown = given.action === 'retry' || (given.action === 'fail' && given.cause === 'exhausted');
+  if (hasThrown && given.error instanceof StepFailedException) {
+    const cause = session.journal.steps.get(given.error.step)?.isFatal ? 'fatal' : 'exhausted';
+    return afterFailure(session, state, { action: 'fail', error: given.error, cause });
+  }
   if (given.action === 'fail') return afterFailure(session, state, given);
   return given.action === 'succeed' ? afterReturn(session, state, given) : given;
 }

@@ -5,6 +5,7 @@ import { of } from 'rxjs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { isTested } from '../../support/servers.js';
 import { driverNamed, newDatabase } from '../../support/sql/servers.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { shop } from './support.js';
 
 class Result {
@@ -26,6 +27,20 @@ class WithPrivateField {
   id = 1;
   #total = 2;
   static totalOf = (other: WithPrivateField) => other.#total;
+}
+
+class Money {
+  cents = 4_250;
+  valueOf(): number {
+    return this.cents / 100;
+  }
+}
+class Price extends Money {}
+class Percent {
+  points = 19;
+  [Symbol.toPrimitive](): number {
+    return this.points;
+  }
 }
 
 /** Returns the value that the first run, the replay and the undo all get. */
@@ -58,12 +73,20 @@ it.for([
   ['nested instances', { rows: [shared, shared] }, { rows: [{ id: 1 }, { id: 1 }] }],
   ['dates, bigints and buffers', new Result(SCALARS), SCALARS],
   ['an instance with functions', new Result({ id: 1, parse() {}, _types: { parsers: [String] } }), { id: 1 }],
+  [
+    'an entity with toString()',
+    new (class extends Result {
+      toString = String;
+    })({ id: 1 }),
+    { id: 1 },
+  ],
   ['an empty instance', new Result({}), {}],
   ['the rows of postgres.js', Object.defineProperty(Rows.of({ id: 1 }), 'state', { value: {} }), [{ id: 1 }]],
 ])('copies the data fields of %s', { tags: ['fast'] }, async ([, value, expected]) => {
   expect(await copyOf(() => value)).toStrictEqual(expected);
 });
 
+const big = Object.assign(new Money(), { constructor: Money });
 const circular = new Result({});
 Object.assign(circular, { left: circular, right: circular });
 
@@ -83,6 +106,11 @@ it.for([
   ['a proxy', new Proxy(new Result({}), {})],
   ['a function in a plain object', { id: 1, total: () => 1 }],
   ['an Observable in an instance', new Result({ rows: of(1) })],
+  ['an instance with valueOf()', new Money()],
+  ['an inherited valueOf() deep in an entity', { rows: [new Result({ total: new Price() })] }],
+  ['an own valueOf()', new Result({ cents: 1, valueOf: () => 1 })],
+  ['Symbol.toPrimitive', [new Percent()]],
+  ['a Decimal of big.js in an internal field', new Result({ id: 1, _props: { total: big } })],
   ['a circular instance', circular],
   ['a large instance', new Result({ text: 'x'.repeat(300_000) })],
 ])('fails for %s', { tags: ['fast'] }, async ([, value]) => {
@@ -90,6 +118,19 @@ it.for([
   const warn = vi.spyOn(site.main.connection.reporter, 'warn');
   const job = await site.begin((steps) => steps.run('write', () => value).catch(({ cause }) => cause.code));
   expect([await job.result(), warn.mock.calls]).toEqual(['UNSERIALIZABLE_RESULT', []]);
+});
+
+it('rejects a Decimal as a cursor, a signal or the result of a child', { tags: ['fast'] }, async () => {
+  const site = await shop();
+  const saving = await site.begin((steps) => steps.run('sum', ({ checkpoint }) => checkpoint(new Money())));
+  expect((await saving.status()).error.name).toBe('InvalidStepException');
+  const waiting = await site.begin((steps) => steps.waitFor('paid'));
+  await expect(waiting.signal('paid', new Money())).rejects.toMatchObject({ code: 'INVALID_QUEUE_ARGUMENT' });
+  site.plain = () => new Money();
+  const parent = await site.begin((steps) =>
+    steps.job('sum', new LabelledJob('sum'), site.here).catch(({ cause }) => cause.code),
+  );
+  expect(await parent.result()).toBe('UNSERIALIZABLE_RESULT');
 });
 
 it('hides the fields of a sensitive instance', { tags: ['fast'] }, async () => {

@@ -278,6 +278,11 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
       maxAttempts + crashAllowance
     );
   }
+  // A failed step is fatal if it did not merely throw. A child passes its own cause on.
+  if (error === 'StepFailedException' && !ledger.jobs.some(({ parent }) => parent === job)) {
+    const reasons = cause === 'fatal' ? ['fail', 'bad-value'] : ['throw'];
+    if (!job.runs.some(({ outcome }) => reasons.includes(outcome))) return false;
+  }
   if (outcomes.includes('fail') || outcomes.includes('bad-value')) return true;
   if (error !== 'StepFailedException')
     return (cause === 'exhausted' || job.isBullMq) && deliveries.length >= maxAttempts;
