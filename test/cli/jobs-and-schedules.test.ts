@@ -1,5 +1,6 @@
 import { Test } from '@nestjs/testing';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Scheduler } from '../../lib/features/schedules/index.js';
 import { Queue, QueueSchedules } from '../../lib/api/index.js';
 import {
   Handle,
@@ -185,14 +186,34 @@ test('doctor warns of a schedule that no worker fires, unless it is paused', { t
   expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ cause: 'schedule-paused' }]);
 });
 
-test('doctor warns of a timing that does not mean what it seems to', { tags: ['fast'] }, async () => {
-  const { env, schedules } = await start(sqliteStore);
-  await schedules.upsert('digest', { cron: '*/90 * * * *', timeZone: 'BST', job: new Export('digest') });
-  expect((await findingsOf(env)).about('schedule digest')).toMatchObject([
-    { level: 'warning' },
-    { level: 'warning' },
-  ]);
-});
+test(
+  'a stored timing that upsert() rejects stays in effect, and doctor warns of it',
+  { tags: ['fast'] },
+  async () => {
+    const { env, queue, schedules } = await start(sqliteStore);
+    await schedules.upsert('digest', {
+      cron: '*/60 * * * * *',
+      timeZone: 'Asia/Dhaka',
+      job: new Export('digest'),
+    });
+    await queue.connection
+      .feature(Scheduler)
+      .updatePlan('digest', (state) =>
+        JSON.parse(JSON.stringify(state).replaceAll('*/60', '*/90').replaceAll('Asia/Dhaka', 'BST')),
+      );
+    expect((await findingsOf(env)).about('schedule digest')).toMatchObject([
+      { level: 'warning' },
+      { level: 'warning' },
+    ]);
+    await schedules.pause('digest');
+    await schedules.resume('digest');
+    expect((await schedules.list()).schedules).toContainEqual(
+      expect.objectContaining({ cron: '*/90 * * * * *', error: null, nextRunAt: expect.any(Date) }),
+    );
+    expect(await schedules.runNow('digest')).toEqual(expect.any(String));
+    expect(await schedules.remove('digest')).toBe(true);
+  },
+);
 
 test('doctor reports a corrupt schedule, and schedules list still works', { tags: ['fast'] }, async () => {
   const { env, queue, json } = await start(sqliteStore);

@@ -5,7 +5,7 @@ import { Batches, type BatchStatus } from '../../features/batches/index.js';
 import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
 import { pauseAge, readQueuePause } from '../../features/limits/index.js';
 import { LONGEST_RELAY_PAUSE_MS, type Outbox, outboxOf } from '../../features/outbox/index.js';
-import { timingWarnings } from '../../features/schedules/index.js';
+import { timingProblems } from '../../features/schedules/index.js';
 import { Steps, StepsAdmin } from '../../features/steps/index.js';
 import {
   formatAge,
@@ -48,11 +48,15 @@ export async function checkSchedules(scope: Scope): Promise<Found[]> {
   });
   const findings: Found[] = [];
   for (const schedule of schedules) {
-    const warnings =
-      schedule.error === null && !schedule.retired ? await timingWarnings(schedule.name, schedule) : [];
+    const problems =
+      schedule.error === null && !schedule.retired ? await timingProblems(schedule.name, schedule) : [];
     findings.push(
       ...schedulePause(scope, schedule),
-      ...scheduleFindings(scope, schedule, warnings),
+      ...scheduleFindings(
+        scope,
+        schedule,
+        problems.map(({ message }) => message),
+      ),
       ...scheduleFailure(scope, schedule),
     );
   }

@@ -8,4 +8,4 @@ export * from './schedule-options.js';
 export * from './schedule-record.js';
 export * from './schedule-runs.js';
 export * from './scheduler.js';
-export { BULLMQ_PREFIX, timingWarnings } from './spelling.js';
+export { BULLMQ_PREFIX, timingProblems } from './spelling.js';

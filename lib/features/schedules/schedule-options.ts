@@ -14,7 +14,7 @@ import {
 import { adviceFor, type JobInstance, type PushableJob } from '../../jobs/index.js';
 import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
 import { TIMER_PREFIX } from '../../state/index.js';
-import { standardPattern, timingWarnings } from './spelling.js';
+import { standardPattern, timingProblems } from './spelling.js';
 import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
 
 /** What happens to the due times that pass while no worker runs. */
@@ -168,7 +168,7 @@ export function parseSettings(
   };
 }
 
-/** Rejects a pattern that is invalid or never due, and warns of a misleading timing. It loads the parser. */
+/** Rejects a pattern that is invalid, is never due or does not fire as it reads, and warns of a doubtful timing. It loads the parser. */
 export async function checkTiming(
   connection: QueueConnection,
   call: string,
@@ -184,6 +184,8 @@ export async function checkTiming(
       { cause },
     );
   }
-  for (const warning of await timingWarnings(name, rules))
-    connection.warnOnce(`The schedule "${name}": ${warning}`, warning);
+  for (const { message, isMistake } of await timingProblems(name, rules)) {
+    if (isMistake) throw new Exception(`${call}: ${message}`);
+    connection.warnOnce(`The schedule "${name}": ${message}`, message);
+  }
 }

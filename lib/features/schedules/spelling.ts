@@ -88,24 +88,36 @@ function rangeOf(item: string, field: Field) {
   return { values: [...values], wraps: from > to };
 }
 
-/** Explains the parts of a valid timing that probably do not mean what their author thought. */
-export async function timingWarnings(
-  name: string,
-  { cron, timeZone }: Pick<TimingRule, 'cron' | 'timeZone'>,
-): Promise<string[]> {
-  const increments = fieldsOf(cron ?? '').flatMap(({ field, items }) =>
-    items.flatMap((item) => incrementWarning(item, field) ?? []),
-  );
-  const zone = timeZone === null ? null : zoneWarning(timeZone);
-  const days =
-    cron === null || name.startsWith(BULLMQ_PREFIX) ? null : await otherDaysWarning(cron, NEST_SCHEDULE);
-  return [...increments, days, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
+/** A part of a valid timing that does not fire as it reads. */
+export interface TimingProblem {
+  readonly message: string;
+  /** Otherwise its author may want what it does. */
+  readonly isMistake: boolean;
 }
 
-/** An increment is an interval only if it divides its field. With a range, the author has seen where the values end. */
-function incrementWarning(item: string, field: Field): string | null {
+export async function timingProblems(
+  name: string,
+  { cron, timeZone }: Pick<TimingRule, 'cron' | 'timeZone'>,
+): Promise<TimingProblem[]> {
+  const increments = fieldsOf(cron ?? '').flatMap(({ field, items }) =>
+    items.flatMap((item) => incrementProblem(item, field) ?? []),
+  );
+  const zone = timeZone === null ? null : zoneProblem(timeZone);
+  const days =
+    cron === null || name.startsWith(BULLMQ_PREFIX) ? null : await otherDaysWarning(cron, NEST_SCHEDULE);
+  const mistakes = [days, yearMistake(cron ?? '')].flatMap((message) =>
+    message ? { message, isMistake: true } : [],
+  );
+  return [...increments, ...mistakes, ...(zone ? [zone] : [])];
+}
+
+/**
+ * An increment is an interval only if it divides its field. With a range, the author has seen where the values end. A small
+ * increment, such as 7 minutes, has one short gap among many. One above half of its field is wrong at least every second time.
+ */
+function incrementProblem(item: string, field: Field): TimingProblem | null {
   const { unit, period, min, max } = field;
-  const [, start, end, digits] = /^([*?H]|\d+|[a-z]{3})(-\w+)?\/(\d+)$/i.exec(item) ?? [];
+  const [, start, end, digits] = /^([*?H]|\d+|[a-z]{3})(-\w+|\(.*\))?\/(\d+)$/i.exec(item) ?? [];
   const [increment, size] = [Number(digits), max - min + 1];
   if (digits === undefined || (increment <= size && (size % increment === 0 || end !== undefined)))
     return null;
@@ -114,26 +126,31 @@ function incrementWarning(item: string, field: Field): string | null {
     values.push(value);
   const listed = values.length > 4 ? [values[0], values[1], '…', values.at(-1)] : values;
   const matches = start === 'H' ? 'starts again in' : `matches ${unit} ${listed.join(', ')} of`;
-  return (
+  const message =
     `"${item}" in cron does not mean every ${increment} ${unit}s. It ${matches} every ${period}. Use everySeconds for an ` +
-    'even interval, or list the values if you want them.'
-  );
+    'even interval, or list the values if you want them.';
+  return { message, isMistake: increment > size / 2 };
 }
 
 /** AWS begins with the minute and ends with the year. Its "?" stands for a day, so it is then in the wrong field. */
-function yearWarning(cron: string): string | null {
+function yearMistake(cron: string): string | null {
   const fields = fieldsOf(cron);
   const isShifted = fields.some(
     ({ field, items }) => ['hour', 'month'].includes(field.unit) && items[0] === '?',
   );
   if (fields.length !== 6 || !isShifted) return null;
-  return `cron ${describe(cron)} looks like a pattern of AWS, but the first of six fields is the second. Remove the year at its end.`;
+  return (
+    `cron ${describe(cron)} looks like a pattern of AWS, but the first of six fields is the second. Remove the year at its ` +
+    'end, and write weekdays as names, because AWS counts them from 1. If it is not from AWS, write * instead of ?.'
+  );
 }
 
 /** The three-letter names that mean what they say. */
 const CLEAR_ZONES = ['UTC', 'UCT', 'GMT', 'CET', 'EET', 'MET', 'WET', 'PRC', 'ROC', 'ROK'];
+/** People mean Argentina, the Atlantic, Britain and Newfoundland. `Intl` reads Egypt, Alaska, Bangladesh and New Zealand. */
+const MISREAD_ZONES = ['ART', 'AST', 'BST', 'NST'];
 
-function zoneWarning(timeZone: string): string | null {
+function zoneProblem(timeZone: string): TimingProblem | null {
   const isAbbreviation = /^[a-z]{3}$/i.test(timeZone) && !CLEAR_ZONES.includes(timeZone.toUpperCase());
   if (!isAbbreviation && !/^Etc\/GMT[+-][1-9]/i.test(timeZone)) return null;
   const offsetAt = offsetsOf(timeZone);
@@ -143,5 +160,6 @@ function zoneWarning(timeZone: string): string | null {
   const meaning = `${offsets}${hours.size === 1 ? ' all year' : ', by the season'}`;
   const { timeZone: place } = new Intl.DateTimeFormat('en-US', { timeZone }).resolvedOptions();
   const reason = isAbbreviation ? `It is read as ${place}.` : 'Such names have the opposite sign.';
-  return `timeZone ${describe(timeZone)} means ${meaning}. ${reason} Name the place that you mean, as in "Europe/London".`;
+  const message = `timeZone ${describe(timeZone)} means ${meaning}. ${reason} Name the place that you mean, as in "Europe/London".`;
+  return { message, isMistake: MISREAD_ZONES.includes(timeZone.toUpperCase()) };
 }

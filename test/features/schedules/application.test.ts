@@ -92,6 +92,14 @@ it.each([
   [{ overlap: true }, 'overlap'],
   [{ delaySeconds: 5 }, 'delaySeconds'],
   [{ name: 'bericht-ü' }, 'name'],
+  [{ timeZone: 'BST' }, 'UTC+6'],
+  [{ cron: '*/90 * * * *' }, 'everySeconds'],
+  [{ cron: '*/45 * * * *' }, '0, 45'],
+  [{ cron: '0 0 0-23/36 * * *' }, 'everySeconds'],
+  [{ cron: '0 12 * * ? *' }, 'AWS'],
+  [{ cron: '0 3 15 * 0-6' }, '"0 3 15 * *"'],
+  [{ cron: '0 0 */30 * *' }, '1, 31'],
+  [{ cron: 'H(0-29)/90 * * * *' }, 'everySeconds'],
 ])('%o is rejected at boot and by upsert()', async (change, option) => {
   const declaration = { ...daily, ...change } as ScheduleDeclaration;
   const message = expect.stringContaining(option);
@@ -109,16 +117,12 @@ it.each([
 });
 
 it.each([
-  [{ timeZone: 'BST' }, 'UTC+6'],
   [{ timeZone: 'est' }, 'UTC-5'],
   [{ timeZone: 'Etc/GMT+2' }, 'UTC-2'],
-  [{ cron: '*/90 * * * *' }, 'everySeconds'],
-  [{ cron: '*/45 * * * *' }, '0, 45'],
-  [{ cron: '0 0 0-23/36 * * *' }, 'everySeconds'],
-  [{ cron: '0 12 * * ? *' }, 'AWS'],
-  [{ cron: '0 3 15 * 0-6' }, '"0 3 15 * *"'],
-  [{ cron: '0 0 */30 * *' }, '1, 31'],
   [{ cron: '*/15 0-23/5 * */3 *', timeZone: 'CET' }, null],
+  [{ cron: '*/7 * * * *' }, '56'],
+  [{ cron: '0 0 */2 * *' }, '31'],
+  [{ cron: '0-45/45 0 12 * * ?' }, null],
   [{ cron: '*/60 * * * *', timeZone: 'Europe/London' }, null],
 ])('%o is accepted at boot and by upsert(), with one warning of %s', async (change, meaning) => {
   const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);

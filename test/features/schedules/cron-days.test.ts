@@ -1,14 +1,16 @@
 import { createRequire } from 'node:module';
+import { CronExpression } from '@nestjs/schedule';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { NEST_SCHEDULE, otherDaysWarning } from '../../../lib/features/schedules/cron-days.js';
-import { standardPattern, timingWarnings } from '../../../lib/features/schedules/spelling.js';
+import { standardPattern, timingProblems } from '../../../lib/features/schedules/spelling.js';
 import { nextTimeOf } from '../../../lib/features/schedules/timing.js';
 
 const { CronTime } = createRequire(import.meta.resolve('@nestjs/schedule'))('cron');
 
 const nextHere = (cron: string) => nextTimeOf('a', { cron, timeZone: 'UTC', everySeconds: null, since: 0 });
-const warningsOf = (cron: string, name = 'a') => timingWarnings(name, { cron, timeZone: 'UTC' });
+const warningsOf = async (cron: string, name = 'a') =>
+  (await timingProblems(name, { cron, timeZone: 'UTC' })).map(({ message }) => message);
 /** The patterns that a warning suggests, after the one that it is about. */
 const suggestionsIn = (text: string | null) =>
   [...(text ?? '').matchAll(/"(.+?)"/g)].slice(1).map(([, each]) => each);
@@ -100,3 +102,13 @@ test(
     );
   },
 );
+
+test('no value of CronExpression is rejected', async () => {
+  for (const cron of Object.values(CronExpression)) {
+    const problems = await timingProblems('a', { cron, timeZone: 'UTC' });
+    expect(
+      problems.filter(({ isMistake }) => isMistake),
+      cron,
+    ).toEqual([]);
+  }
+});

@@ -24,12 +24,13 @@ const WEEKDAYS = {
 };
 const HOURS = { '2': [2], '1-3': [1, 2, 3], '23-1': [23, 0, 1], '*/12': [0, 12], '1,1-2': [1, 2] };
 const SUSPICIOUS = [
-  { cron: '*/45 * * * *' },
-  { cron: '0 12 * * ? *' },
+  { cron: '*/7 * * * *' },
   { cron: '0 3 * * *', timeZone: 'EST' },
   { cron: '0 3 * * *', timeZone: 'Etc/GMT+2' },
 ];
 const INVALID = [
+  { cron: '*/45 * * * *' },
+  { cron: '0 12 * * ? *' },
   { cron: '0 3 * *' },
   { cron: '@every 5m' },
   { cron: '@sometimes' },
