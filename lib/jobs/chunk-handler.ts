@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, finite, integer, parseOptions, strictOptions } from '../internal/options.js';
 import type { ChunkHandler } from './delivery-scope.js';
+import { isGenerator } from './generators.js';
 import type { JobResult, ObservableLike } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
 import { adviceFor } from './bullmq-advice.js';
@@ -107,7 +108,8 @@ async function resultOf(entry: unknown, delivery: JobDelivery | undefined): Prom
     if (result.status === 'rejected') throw result.reason;
     result = result.value;
   }
-  if (delivery !== undefined && isObservable(result)) result = await handlerResult(result, delivery);
+  if (delivery !== undefined && (isObservable(result) || isGenerator(result)))
+    result = await handlerResult(result, delivery);
   // `instanceof` misses an error from another realm, as in Jest.
   if (result instanceof Error || types.isNativeError(result)) throw result;
   return result;

@@ -9,6 +9,7 @@ import {
   type ChunkResults,
 } from './chunk-handler.js';
 import type { ChunkHandler, DeliveryScope, DeliveryScopes } from './delivery-scope.js';
+import { generatorError, isGenerator } from './generators.js';
 import {
   assertChunkable,
   type Eventually,
@@ -57,6 +58,8 @@ export class FunctionHandlers implements DeliveryScopes {
     const subject = `The handler of ${definition.name}`;
     const handle = parseOptions(subject, FUNCTION, handler, JobDeclarationException);
     const { chunk, onFailed } = parseOptions(subject, OPTIONS, options, JobDeclarationException);
+    if (isGenerator(handle)) throw generatorError(subject);
+    if (isGenerator(onFailed)) throw generatorError(`${subject}: onFailed`);
     if (this.#functions.has(definition))
       throw new JobDeclarationException(`${subject} is already registered. Call handle() once for each job.`);
     if (definition.failedMethod !== null && onFailed === undefined) {

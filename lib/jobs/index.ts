@@ -7,6 +7,7 @@ export * from './bullmq-advice.js';
 export * from './chunk-handler.js';
 export * from './define-job.js';
 export * from './delivery-scope.js';
+export * from './generators.js';
 export * from './job-definition.js';
 export * from './job-delivery.js';
 export * from './job-handler.decorator.js';

@@ -9,7 +9,7 @@ import {
 } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { ArgumentPlan } from './arguments/argument-plan.js';
-import type { Backoff, SharedJobSettings } from './job-options.js';
+import type { Backoff, SharedJobSettings, StepsSettings } from './job-options.js';
 
 /* oxlint-disable typescript/no-explicit-any -- `unknown[]` would reject every typed constructor and handler */
 
@@ -108,6 +108,8 @@ export interface JobDefinition {
   readonly track?: TrackOption | undefined;
   /** It is undefined unless the job has durable steps. */
   readonly steps?: { readonly deadlineSeconds: number } | undefined;
+  /** A decorator may wrap the code that runs the job's steps. Unlike `steps`, this is not stored with the job. */
+  readonly allowsDecorators?: boolean | undefined;
   /** It is undefined unless the job runs in a child process. */
   readonly isolated?: { readonly maxMemoryMb?: number | undefined } | undefined;
   /** Its result has not been validated. */
@@ -125,7 +127,7 @@ const SUBCLASSES = 'kinetis-queue:job-subclasses';
 const NAMES = 'kinetis-queue:job-names';
 
 export function storeDefinition(
-  settings: SharedJobSettings & Pick<JobDefinition, 'steps' | 'isolated'>,
+  settings: SharedJobSettings & Pick<JobDefinition, 'isolated'> & { readonly steps?: StepsSettings },
   fields: Omit<JobDefinition, keyof SharedJobSettings>,
 ): JobDefinition {
   if (settings.steps !== undefined && settings.isolated !== undefined) {
@@ -145,7 +147,8 @@ export function storeDefinition(
     timeoutSeconds: settings.timeoutSeconds ?? null,
     expiresInSeconds: settings.expiresInSeconds,
     track: settings.steps === undefined ? settings.track : forcedTracking(settings.track),
-    steps: settings.steps,
+    steps: settings.steps && { deadlineSeconds: settings.steps.deadlineSeconds },
+    allowsDecorators: settings.steps?.allowDecorators,
     isolated: settings.isolated,
     group: settings.group,
   });

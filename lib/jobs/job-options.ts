@@ -10,7 +10,15 @@ import {
   TRACK,
   type TrackOption,
 } from '../contract/index.js';
-import { type EntriesOf, finite, integer, must, positive, strictOptions } from '../internal/options.js';
+import {
+  BOOLEAN,
+  type EntriesOf,
+  finite,
+  integer,
+  must,
+  positive,
+  strictOptions,
+} from '../internal/options.js';
 import { adviceFor } from './bullmq-advice.js';
 
 export type { ExponentialBackoff };
@@ -86,9 +94,10 @@ export interface JobOptions {
   readonly group?: (job: any) => GroupName | undefined;
   /**
    * Gives the handler durable steps, and tracks the job. It fails if it has not finished `deadlineSeconds` after its start.
-   * That defaults to 366 days, which is also the most.
+   * That defaults to 366 days, which is also the most. The boot fails if a decorator wraps the handler, because a transaction
+   * around steps never commits. `allowDecorators` permits that, for decorators that hold nothing open, such as those for tracing.
    */
-  readonly steps?: boolean | { readonly deadlineSeconds?: number };
+  readonly steps?: boolean | { readonly deadlineSeconds?: number; readonly allowDecorators?: boolean };
   /**
    * Runs the middleware and the handler in a child process, with the application's providers. A handler that blocks, leaks or
    * crashes there harms no other job. An attempt fails if the resident memory of that whole process exceeds `maxMemoryMb`.
@@ -173,7 +182,10 @@ export const LONGEST_STEPS_SECONDS = 366 * 86_400;
 
 export const STEPS = switchWith({
   deadlineSeconds: v.optional(positive('seconds', LONGEST_STEPS_SECONDS), LONGEST_STEPS_SECONDS),
+  allowDecorators: v.optional(BOOLEAN),
 });
+
+export type StepsSettings = v.InferOutput<typeof STEPS>;
 
 export const ISOLATED = switchWith({ maxMemoryMb: v.optional(integer(1, 1_000_000)) });
 

@@ -1,4 +1,5 @@
 // An Observable does its work only for a subscriber, so a job that merely returned one would succeed without its work.
+import { generatorError, isGenerator } from './generators.js';
 import { JobDelivery } from './job-delivery.js';
 import type { ObservableLike } from './job-definition.js';
 
@@ -93,15 +94,18 @@ export function originIn(delivery: JobDelivery, role: string, signal?: AbortSign
 /** Awaits what a handler returned: a value, an Observable, or a promise of either. */
 export function handlerResult(returned: unknown, delivery: JobDelivery): Promise<unknown> {
   if (returned === undefined) return Promise.resolve();
-  return Promise.resolve(returned).then((value) =>
-    hasObservable(value) ? lastValueOf(value, originIn(delivery, 'handler', delivery.signal)) : value,
-  );
+  return Promise.resolve(returned).then((value) => {
+    if (isGenerator(value)) throw generatorError(originIn(delivery, 'handler').title);
+    return hasObservable(value) ? lastValueOf(value, originIn(delivery, 'handler', delivery.signal)) : value;
+  });
 }
 
 /** The same for an `@OnJobFailed()` method. It ignores the signal, which has aborted if the job timed out. */
 export async function failureHandled(returned: unknown, delivery: JobDelivery): Promise<void> {
   const value: unknown = await returned;
-  if (hasObservable(value)) await lastValueOf(value, originIn(delivery, 'failure handler'));
+  const origin = originIn(delivery, 'failure handler');
+  if (isGenerator(value)) throw generatorError(origin.title);
+  if (hasObservable(value)) await lastValueOf(value, origin);
 }
 
 /** The warning for code whose Observable nothing subscribes to, as with Nest's `@OnEvent()` and BullMQ's processors. */

@@ -8,17 +8,12 @@ import {
   type JobSource,
   listenersOf,
   MethodPlan,
-  methodWarnings,
+  checkMethod,
   type NestModule,
   type ProviderWrapper,
 } from '../jobs/scope/index.js';
 import { defineListenerJob, type ListenerMethod, readListenerMethod } from './listener-job.js';
-import {
-  type EventName,
-  ignoredOptions,
-  type ListenerSettings,
-  type QueuedEventOptions,
-} from './queued-event-options.js';
+import { type EventName, type ListenerSettings } from './queued-event-options.js';
 
 /** The token of the provider that subscribes the listeners. Its class would import `@nestjs/event-emitter` here. */
 export const EVENT_SUBSCRIBER = Symbol('kinetis-queue:event-subscriber');
@@ -27,7 +22,6 @@ export const EVENT_SUBSCRIBER = Symbol('kinetis-queue:event-subscriber');
 interface ListenerMark {
   readonly method: string;
   readonly event: EventName;
-  readonly options: QueuedEventOptions;
   readonly settings: ListenerSettings;
 }
 
@@ -110,17 +104,12 @@ const listenerJobs: JobSource = (modules) => ({
   plans: discoverQueuedListeners(modules).flatMap(({ definition, wrapper, host }) =>
     definition === null ? [] : new MethodPlan(definition, 'handle', [wrapper, 'delivery'], wrapper, host),
   ),
-  warnings: listenerWarnings(modules),
+  warnings: checkListeners(modules),
 });
 
-export function listenerWarnings(modules: ModulesContainer): readonly string[] {
+export function checkListeners(modules: ModulesContainer): readonly string[] {
   const listeners = discoverQueuedListeners(modules);
-  const warnings = listeners.flatMap(({ id, options }) => {
-    const ignored = ignoredOptions(options).join(', ');
-    if (ignored === '') return [];
-    return `Listener ${id} is inline and pushes no job, so it ignores ${ignored}. Remove these options, or remove inline.`;
-  });
-  warnings.push(...listeners.flatMap(({ prototype, method }) => methodWarnings(prototype, method)));
+  const warnings = listeners.flatMap(({ prototype, method }) => checkMethod(prototype, method));
   const isSubscribed = [...modules.values()].some(({ providers }) => providers.has(EVENT_SUBSCRIBER));
   if (isSubscribed || listeners.length === 0) return warnings;
   const unsubscribed =

@@ -4,6 +4,7 @@ import type { ArgCheck, DeclarationMismatch, KnownOptions, WithAsyncBackoff } fr
 import { markListener } from './discover-queued-listeners.js';
 import {
   EVENT_NAME,
+  ignoredOptions,
   type EventName,
   LISTENER_OPTIONS,
   type QueuedEventOptions,
@@ -43,7 +44,13 @@ export function OnQueuedEvent<const O extends WithAsyncBackoff<QueuedEventOption
     const title = `@OnQueuedEvent() of ${owner}.${method}()`;
     parseOptions(`${title}: event`, EVENT_NAME, event, JobDeclarationException);
     const settings = parseOptions(title, LISTENER_OPTIONS, given, JobDeclarationException);
-    markListener(prototype, { method, event, options: given, settings });
+    const ignored = ignoredOptions(given).join(', ');
+    if (ignored !== '') {
+      throw new JobDeclarationException(
+        `${title}: an inline listener pushes no job, so it cannot apply ${ignored}. Remove these options, or remove inline.`,
+      );
+    }
+    markListener(prototype, { method, event, settings });
   };
 }
 

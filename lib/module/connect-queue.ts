@@ -5,7 +5,7 @@ import { type BackendFactory, QueueConfigurationException, type QueueTelemetry }
 import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
 import { FunctionHandlers, type RegisterHandler } from '../jobs/function-handlers.js';
 import { jobDefinition } from '../jobs/index.js';
-import { type CaptureMetadata, DEFAULT_CONNECTION } from '../queue/index.js';
+import { type CaptureMetadata, DEFAULT_CONNECTION, METADATA_SOURCE } from '../queue/index.js';
 import { jobsOn } from '../worker/index.js';
 import { assertConnectionNames } from './connections.js';
 import type { QueueConnections } from './queue-module-options.js';
@@ -58,7 +58,7 @@ const OPTIONS = strictOptions({
   logger: v.optional(
     must('false, or an object with log(), warn() and error()', v.union([v.literal(false), LOGGER])),
   ),
-  captureMetadata: v.optional(must('a function', v.function())),
+  captureMetadata: v.optional(METADATA_SOURCE),
   telemetry: v.optional(v.unknown()),
 } satisfies EntriesOf<ConnectQueueOptions>);
 

@@ -5,6 +5,7 @@ import { type BackendFactory, QueueConfigurationException } from '../contract/in
 import { knownOptions, parseOptions } from '../internal/options.js';
 import { installedVersion } from '../internal/peer.js';
 import { adviceFor } from '../jobs/index.js';
+import { METADATA_SOURCE } from '../queue/index.js';
 import { invalid } from './connections.js';
 import { applicationFactories, environmentNames } from './environment-connections.js';
 import { WORKER_SETTING } from './queue-application.js';
@@ -106,6 +107,13 @@ function register(
   }: { imports?: DynamicModule['imports']; fromEnvironment?: boolean } = {},
 ): DynamicModule {
   const { captureMetadata, middleware = [], telemetry, isolation, isGlobal = true } = options;
+  if (captureMetadata)
+    parseOptions(
+      'KinetisQueueModule: captureMetadata',
+      METADATA_SOURCE,
+      captureMetadata,
+      QueueConfigurationException,
+    );
   const providers = queueProviders({
     connections,
     fromEnvironment,

@@ -18,14 +18,20 @@ import { markedListeners } from '../events/index.js';
 import { DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
+import {
+  generatorError,
+  isGenerator,
+  type JobMiddleware,
+  JobRegistry,
+  type ProviderRef,
+} from '../jobs/index.js';
 import {
   checkNest,
   checkPlainProviders,
   componentsOf,
   discoverJobs,
   listenersOf,
-  methodWarnings,
+  checkMethod,
   NestDeliveryScopes,
   untilProvidersExist,
 } from '../jobs/scope/index.js';
@@ -198,7 +204,7 @@ export class QueueApplication
       registry.add(definition);
     }
     const listeners = discoverListeners(this.#modules);
-    const ofListeners = listeners.flatMap(({ prototype, method }) => methodWarnings(prototype, method));
+    const ofListeners = listeners.flatMap(({ prototype, method }) => checkMethod(prototype, method));
     for (const warning of new Set([...jobs.warnings, ...ofListeners])) this.logger.warn(warning);
     return {
       registry,
@@ -315,6 +321,8 @@ function findMiddleware(
     if (typeof Reflect.get(target.prototype as object, 'use') !== 'function') {
       throw invalid(`${at}: ${target.name} is not a job middleware. Add a method use(delivery, next) to it.`);
     }
+    if (isGenerator(Reflect.get(target.prototype as object, 'use')))
+      throw generatorError(`${target.name}.use()`);
     for (const host of modules.values()) {
       const wrapper = host.providers.get(target);
       if (wrapper !== undefined) return { name: target.name, wrapper, host };

@@ -1,5 +1,15 @@
-import { InvalidQueueArgumentException, METADATA, parseArgument } from '../contract/index.js';
-import { describe } from '../internal/describe.js';
+import { types } from 'node:util';
+import * as v from 'valibot';
+import {
+  InvalidQueueArgumentException,
+  METADATA,
+  parseArgument,
+  QueueConfigurationException,
+} from '../contract/index.js';
+import { describe, describeType } from '../internal/describe.js';
+import { must } from '../internal/options.js';
+import { isPlainObject } from '../jobs/arguments/wire-value.js';
+import { isGenerator } from '../jobs/index.js';
 
 /**
  * Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. The option
@@ -12,27 +22,48 @@ export type MetadataSource = CaptureMetadata<string | null | undefined>;
 
 type Metadata = Readonly<Record<string, string>>;
 
+const ADVICE =
+  'Return an object such as { tenant } at once. Load the values before the push, and read them from a store such as ' +
+  'AsyncLocalStorage.';
+
+/** A push reads the metadata before it awaits anything. */
+export const METADATA_SOURCE = must(
+  'a function that is neither async nor a generator',
+  v.custom<MetadataSource>(
+    (source) => typeof source === 'function' && !types.isAsyncFunction(source) && !isGenerator(source),
+  ),
+  { advice: ADVICE },
+);
+
 /** Calls the option, and leaves out the missing values. The others are checked by `withCaptured()`. */
-export function captureFrom(
-  source: MetadataSource | undefined,
-  connection: { warnOnce(message: string): void },
-): Metadata | undefined {
+export function captureFrom(source: MetadataSource | undefined): Metadata | undefined {
   const captured = source?.();
   if (!captured) return undefined;
-  // These are not errors, because released programs may return them.
-  if (typeof captured !== 'object' || Symbol.iterator in captured || typeof captured['then'] === 'function') {
-    connection.warnOnce(
-      'captureMetadata() did not return a plain object, so jobs are stored without the intended metadata. Return an ' +
-        'object such as { tenant }, and not a promise, a Map or a single value.',
-    );
+  if (!hasMetadataInFields(captured)) {
     // Nobody awaits a promise, and its rejection would end the process.
-    if (captured instanceof Promise) captured.catch(() => undefined);
-    if (typeof captured === 'string' || Array.isArray(captured)) return undefined;
+    if (types.isPromise(captured)) captured.catch(() => undefined);
+    throw new QueueConfigurationException(
+      `captureMetadata() must return a plain object or undefined, but got ${describeType(captured)}. ${ADVICE}`,
+    );
   }
   const present: [string, string][] = [];
   for (const [key, value] of Object.entries(captured))
     if (value !== undefined && value !== null) present.push([key, value]);
   return Object.fromEntries(present);
+}
+
+/** It is false for a promise, a Map, or an instance that has nothing but getters. */
+function hasMetadataInFields(captured: unknown): boolean {
+  if (typeof captured !== 'object' || captured === null) return false;
+  if (
+    typeof Reflect.get(captured, 'then') === 'function' ||
+    Symbol.iterator in captured ||
+    isGenerator(captured)
+  )
+    return false;
+  if (isPlainObject(captured) || Object.keys(captured).length > 0) return true;
+  const inherited = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(captured));
+  return Object.values(inherited).every((member) => 'value' in member);
 }
 
 /** Merges the metadata of a push over the captured metadata. A captured value that is overridden may be invalid. */

@@ -106,14 +106,15 @@ it('without an EventEmitter2 nothing is subscribed, and a warning says so', asyn
   expect(running.log.texts).toContainEqual(expect.stringMatching(mentions('warn:', 'EventEmitterModule')));
 });
 
-it('warns about job options that an inline listener cannot apply', async () => {
-  @Injectable()
+it('rejects job options that an inline listener cannot apply', () => {
   class Delayed {
-    @OnQueuedEvent('late', { inline: true, delaySeconds: 60, queue: 'mail' })
     late(): void {}
   }
-  running = await start([Delayed, Inline], { worker: false });
-  expect(running.log.texts.filter((line) => line.startsWith('warn'))).toEqual([
-    expect.stringMatching(mentions('Delayed.late', 'queue', 'delaySeconds')),
-  ]);
+  const decorate = OnQueuedEvent('late', { inline: true, delaySeconds: 60, queue: 'mail' });
+  expect(() => decorate(Delayed.prototype, 'late', {})).toThrow(
+    expect.objectContaining({
+      code: 'JOB_DECLARATION',
+      message: expect.stringMatching(mentions('queue', 'delaySeconds')),
+    }),
+  );
 });

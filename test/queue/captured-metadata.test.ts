@@ -1,5 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { InvalidQueueArgumentException, type JobBody } from '../../lib/contract/index.js';
+import { connectQueue, KinetisQueueModule, memory, QueueConfigurationException } from '../../lib/index.js';
 import { Job } from '../../lib/jobs/index.js';
 import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
 
@@ -13,10 +14,9 @@ class Send {
 describe('captured metadata', () => {
   const capturing = (captured: unknown) => {
     const backend = new StoringBackend();
-    const reporter = { warn: vi.fn(), error: vi.fn() };
-    const queue = queuesOver({ default: backend }, { captureMetadata: () => captured, reporter }).default;
+    const queue = queuesOver({ default: backend }, { captureMetadata: () => captured }).default;
     const stored = () => backend.stored.map((job) => (JSON.parse(job.body) as JobBody).metadata);
-    return { queue, stored, reporter };
+    return { queue, stored };
   };
 
   it('leaves out undefined and null, in every kind of push', async () => {
@@ -47,27 +47,54 @@ describe('captured metadata', () => {
     await expect(pushing).rejects.toThrow(/captureMetadata.*"tenant"/);
   });
 
-  it.each([Promise.resolve({ tenant: 'acme' }), new Map([['tenant', 'acme']]), 'acme', new Set(['acme'])])(
-    'warns once of %o, whose keys would be lost',
-    async (captured) => {
-      const { queue, stored, reporter } = capturing(captured);
-      await queue.push(new Send('a'));
-      await queue.push(new Send('a'));
-      expect(reporter.warn.mock.calls.map(([text]) => text)).toEqual([
-        expect.stringContaining('captureMetadata'),
-      ]);
-      expect(stored()).toEqual([{}, {}]);
-    },
-  );
+  class Context {
+    get tenant(): string {
+      return 'acme';
+    }
+  }
+
+  it.each([
+    ['a promise', Promise.resolve({ tenant: 'acme' })],
+    ['a Map', new Map([['tenant', 'acme']])],
+    ['a string', 'acme'],
+    ['a list of entries', [['tenant', 'acme']]],
+    ['a function', () => ({ tenant: 'acme' })],
+    ['an async generator', (async function* () {})()],
+    ['an instance with getters', new Context()],
+  ])('rejects the push for %s, whose keys would be lost', async (_, captured) => {
+    const { queue, stored } = capturing(captured);
+    const error = await queue.push(new Send('a')).catch((thrown: unknown) => thrown);
+    expect([error.code, stored()]).toEqual(['QUEUE_CONFIGURATION', []]);
+    expect(error.message).not.toContain('acme');
+  });
+
+  it.each([
+    [null, {}],
+    ['', {}],
+    [new Send(undefined), {}],
+    [new Send('a'), { to: 'a' }],
+  ])('accepts %o', async (captured, metadata) => {
+    const { queue, stored } = capturing(captured);
+    await queue.push(new Send('a'));
+    expect(stored()).toEqual([metadata]);
+  });
+
+  it('rejects an async function before any push', async () => {
+    const captureMetadata = async () => ({ tenant: 'acme' });
+    const connections = { default: memory() };
+    expect(() => KinetisQueueModule.forRoot({ connections, captureMetadata })).toThrow(
+      QueueConfigurationException,
+    );
+    await expect(connectQueue(memory(), { captureMetadata })).rejects.toThrow(QueueConfigurationException);
+  });
 
   it('does not leave the rejection of an async function unhandled', async () => {
-    const reporter = { warn: vi.fn(), error: vi.fn() };
     const captureMetadata = () => Promise.reject(new Error('There is no tenant.'));
-    const queue = queuesOver({ default: new StoringBackend() }, { captureMetadata, reporter }).default;
+    const queue = queuesOver({ default: new StoringBackend() }, { captureMetadata }).default;
     const onUnhandled = vi.fn();
     process.once('unhandledRejection', onUnhandled);
     onTestFinished(() => void process.off('unhandledRejection', onUnhandled));
-    await queue.push(new Send('a'));
+    await expect(queue.push(new Send('a'))).rejects.toThrow(QueueConfigurationException);
     await new Promise(setImmediate);
     expect(onUnhandled).not.toHaveBeenCalled();
   });

@@ -10,7 +10,9 @@ import {
 import { decryptResult } from '../../encryption/index.js';
 import {
   DEFAULT_BACKOFF,
+  generatorError,
   hasObservable,
+  isGenerator,
   lastValueOf,
   LONGEST_STEPS_SECONDS,
   type StepContext,
@@ -157,6 +159,7 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
 /** Returns the value to store. An undo has none. */
 async function perform({ delivery, parts }: Session, work: Work, context: StepContext): Promise<unknown> {
   let value: unknown = await work.call(context);
+  if (isGenerator(value)) throw generatorError(`The function of "${work.name}"`, InvalidStepException);
   if (hasObservable(value)) {
     value = await lastValueOf(value, {
       title: `${work.type === 'run' ? 'A step' : 'An undo'} of job ${delivery.job.class}`,

@@ -22,6 +22,8 @@ import {
   adviceFor,
   type ChildOptions,
   type Eventually,
+  generatorError,
+  isGenerator,
   type JobDefinition,
   type JobResult,
   JobSteps,
@@ -160,6 +162,7 @@ export class HandlerSteps extends JobSteps {
     return this.#step('steps.run()', name, 'run', options, (subject) => {
       parse(`${subject}: the second argument`, FUNCTION, call);
       const { undo, sensitive, ...retries } = parse(subject, RUN_OPTIONS, options ?? {});
+      if (isGenerator(undo)) throw generatorError(`${subject}: undo`, InvalidStepException);
       const known = this.#session.journal.steps.get(name);
       if (this.#missing?.delete(name)) {
         const undoStep = (step: StepContext): unknown => undo?.(this.#valueOf(known as StoredStep), step);

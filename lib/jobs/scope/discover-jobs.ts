@@ -7,7 +7,7 @@ import { JobSteps } from '../job-steps.js';
 import { durabilityWarnings } from './durability-warnings.js';
 import { type HandlerParameter, type MethodName, readHandlerParameters } from './handler-parameters.js';
 import { MethodPlan, onlyScopedSource } from './method-plan.js';
-import { methodWarnings, stepHelperWarnings } from './method-warnings.js';
+import { checkMethod, checkStepHelpers } from './check-method.js';
 import {
   componentsOf,
   coreModuleOf,
@@ -86,7 +86,7 @@ export interface DiscoveredJobs {
  * Finds and plans the jobs of all modules. Call it after all providers were created, in `onModuleInit` or later.
  *
  * @throws UnresolvableJobParameterException that lists every parameter that cannot be injected
- * @throws JobDeclarationException if two modules register the same class, or a job has two handlers
+ * @throws JobDeclarationException if two modules register the same class, a job has two handlers, or a method cannot work in a worker
  */
 export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   const listings = findListings(modules);
@@ -112,12 +112,13 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   ];
   const registered = [...listings, ...plans].filter(({ method }) => method === 'handle');
   const definitions = [...new Set(registered.map(({ definition }) => definition))];
+  const withSteps = definitions.filter(({ steps }) => steps);
+  // Nothing shows which job calls a provider's method, so the permission of any job counts.
+  if (withSteps.length > 0 && !withSteps.some(({ allowsDecorators }) => allowsDecorators))
+    for (const { wrapper } of componentsOf(modules)) checkStepHelpers(prototypeOf(wrapper));
   const warnings = [
-    ...definitions.flatMap(ownMethodWarnings),
+    ...definitions.flatMap(checkOwnMethods),
     ...inProviders.warnings,
-    ...(definitions.some(({ steps }) => steps)
-      ? componentsOf(modules).flatMap(({ wrapper }) => stepHelperWarnings(prototypeOf(wrapper)))
-      : []),
     ...derived.flatMap((each) => each.warnings),
     ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
     ...durabilityWarnings(
@@ -128,9 +129,16 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
   return { definitions, plans, warnings };
 }
 
-function ownMethodWarnings({ target: { prototype }, steps, failedMethod }: JobDefinition): string[] {
-  const ofHandle = methodWarnings(prototype, 'handle', steps !== undefined);
-  return failedMethod === null ? ofHandle : [...ofHandle, ...methodWarnings(prototype, 'failed')];
+function checkOwnMethods(definition: JobDefinition): string[] {
+  const {
+    target: { prototype },
+    steps,
+    allowsDecorators,
+    failedMethod,
+  } = definition;
+  if (steps && !allowsDecorators) checkStepHelpers(prototype);
+  const ofHandle = checkMethod(prototype, 'handle', definition);
+  return failedMethod === null ? ofHandle : [...ofHandle, ...checkMethod(prototype, 'failed')];
 }
 
 /** A module may register a class more than once. Only the first registration counts. */

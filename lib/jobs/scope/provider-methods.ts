@@ -5,7 +5,7 @@ import { assertChunkable } from '../job-definition.js';
 import type { JobDelivery } from '../job-delivery.js';
 import { type ProviderMark, providerMarks, titleOf } from '../provider-marks.js';
 import { type Callee, MethodPlan } from './method-plan.js';
-import { methodWarnings } from './method-warnings.js';
+import { checkMethod } from './check-method.js';
 import {
   componentsOf,
   coreModuleOf,
@@ -43,7 +43,7 @@ export function planProviderMethods(modules: ModulesContainer): { plans: MethodP
     return new MethodPlan(definition, role, [wrapper, 'delivery'], wrapper, host, calleeOf(method));
   });
   const warnings = methods.flatMap(({ prototype, key, role, definition }) =>
-    methodWarnings(prototype, key, role === 'handle' && definition.steps !== undefined),
+    checkMethod(prototype, key, role === 'handle' ? definition : undefined),
   );
   return { plans, warnings: [...warnings, ...substitutionWarnings(modules, methods)] };
 }

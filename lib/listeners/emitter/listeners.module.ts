@@ -12,7 +12,13 @@ import { EventEmitter2 } from '@nestjs/event-emitter';
 import type { Queue } from '../../api/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
-import { hasObservable, type JobDefinition, notSubscribed } from '../../jobs/index.js';
+import {
+  generatorError,
+  hasObservable,
+  isGenerator,
+  type JobDefinition,
+  notSubscribed,
+} from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
@@ -21,7 +27,7 @@ import { EMITTED, errorText } from '../../queue/index.js';
 import {
   discoverQueuedListeners,
   EVENT_SUBSCRIBER,
-  listenerWarnings,
+  checkListeners,
   type QueuedListener,
 } from '../discover-queued-listeners.js';
 import { callListener, QueuedEvent } from '../listener-job.js';
@@ -61,7 +67,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
     if (hasQueue)
       this.#moduleRef.get(QueueApplication, { strict: false }).beforeClose = () => this.onModuleDestroy();
     // Otherwise KinetisQueueModule logs them.
-    if (!hasQueue) for (const warning of listenerWarnings(this.#modules)) this.#logger.warn(warning);
+    if (!hasQueue) for (const warning of checkListeners(this.#modules)) this.#logger.warn(warning);
     if (!this.#isProvided(EventEmitter2)) return this.#reportMissingEmitter();
     const queued = listeners.filter(({ definition }) => definition !== null).map(({ id }) => id);
     if (!hasQueue && queued.length > 0) {
@@ -122,6 +128,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
     return async (name, values) => {
       const provider = await this.#providerFor(listener, values);
       const result = await callListener(provider, listener, values, new QueuedEvent(name, null));
+      if (isGenerator(result)) throw generatorError(`Listener ${listener.id}`);
       if (hasObservable(result) && !hasWarned) {
         hasWarned = true;
         this.#logger.warn(notSubscribed(`Listener ${listener.id}`));

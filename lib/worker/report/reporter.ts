@@ -20,7 +20,9 @@ import {
 } from '../../events/index.js';
 import {
   type DeliveryScopes,
+  generatorError,
   hasObservable,
+  isGenerator,
   notSubscribed,
   redactArguments,
   secretsOf,
@@ -221,7 +223,7 @@ export class Reporter {
       if (returned !== undefined) {
         return Promise.resolve(returned)
           .then(
-            (value) => this.#listenerReturned(listener, value),
+            (value) => this.#listenerReturned(listener, value, delivery),
             (error: unknown) => this.#listenerFailed(listener, error, delivery),
           )
           .then(() => this.#emit(event, delivery, from + 1));
@@ -244,9 +246,12 @@ export class Reporter {
     return delivery.scope.resolve(provider).then((resolved) => callMethod(resolved, method, event));
   }
 
-  #listenerReturned({ provider, method }: JobEventListener, value: unknown): void {
-    if (hasObservable(value))
-      this.#log.observableIgnored(notSubscribed(`Listener ${provider.name}.${String(method)}`));
+  #listenerReturned(listener: JobEventListener, value: unknown, delivery: HeldDelivery | null): void {
+    if (isGenerator(value)) this.#listenerFailed(listener, generatorError('The listener'), delivery);
+    else if (hasObservable(value))
+      this.#log.observableIgnored(
+        notSubscribed(`Listener ${listener.provider.name}.${String(listener.method)}`),
+      );
   }
 
   #listenerFailed(
