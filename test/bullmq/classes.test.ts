@@ -6,9 +6,15 @@ import Database from 'better-sqlite3';
 import * as real from 'bullmq';
 import { defer } from 'rxjs';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
+import { FlowProducer, Job, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
 import { priorityOf, queueNameOf } from '../../lib/bullmq/jobs/stored-job.js';
-import { connectQueue, defineJob, InvalidQueueArgumentException, memory } from '../../lib/index.js';
+import {
+  connectQueue,
+  defineJob,
+  InvalidQueueArgumentException,
+  JobDeclarationException,
+  memory,
+} from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { temporaryFolder } from '../support/sql/sqlite-queue.js';
@@ -62,6 +68,45 @@ test('what cannot be honoured throws, and an option without effect warns', async
   onTestFinished(() => warning.mockRestore());
   closed(new Worker('a', async () => 1, { ...options, drainDelay: 1 }));
   expect(warning.mock.calls.join()).toContain('drainDelay');
+});
+
+test('a misspelled option is rejected with the nearest name', async () => {
+  const options = { connection: memory() };
+  const [queue, flows] = [closed(new Queue('a', options)), closed(new FlowProducer(options))];
+  const calls = [
+    ['prefix', () => new Queue('a', { ...options, prefx: 'shop' })],
+    ['attempts', () => new Queue('a', { ...options, defaultJobOptions: { attemps: 3 } })],
+    ['concurrency', () => new Worker('a', async () => 1, { ...options, concurency: 5 })],
+    [
+      'backoffStrategy',
+      () => new Worker('a', async () => 1, { ...options, settings: { backoffStrategies: {} } }),
+    ],
+    ['autorun', () => new QueueEvents('a', { ...options, autoRun: false })],
+    ['prefix', () => new FlowProducer({ ...options, keyPrefix: 'shop' })],
+    ['jobId', () => queue.add('a', {}, { jobID: 'one' })],
+    ['delay', () => queue.addBulk([{ name: 'a', data: {}, opts: { delaySeconds: 60 } }])],
+    ['count', () => queue.add('a', {}, { removeOnComplete: { cuont: 5 } })],
+    ['tz', () => queue.upsertJobScheduler('a', { pattern: '0 3 * * *', timezone: 'Asia/Tokyo' })],
+    ['limit', () => queue.add('a', {}, { repeat: { every: 1_000, limt: 1 } })],
+    ['priority', () => flows.add({ name: 'a', queueName: 'a', opts: { priorty: 1 } })],
+  ];
+  for (const [meant, call] of calls) {
+    await expect(async () => call(), String(call)).rejects.toMatchObject({
+      code: 'INVALID_QUEUE_ARGUMENT',
+      message: expect.stringContaining(meant),
+    });
+  }
+  expect(await queue.count()).toBe(0);
+  expect((await queue.add('a', {}, { traceparent: '00' })).opts.traceparent).toBe('00');
+});
+
+test('a generator is rejected as a processor, and fails its job if a wrapper hides it', async () => {
+  const options = { connection: memory() };
+  async function* processor() {}
+  expect(() => new Worker('a', processor, options)).toThrow(JobDeclarationException);
+  await closed(new Queue('a', options)).add('a', {});
+  const [, error] = await once(closed(new Worker('a', processor.bind(null), options)), 'failed');
+  expect(error).toBeInstanceOf(JobDeclarationException);
 });
 
 test('a processor that returns an Observable gets a warning, and no subscriber, as on BullMQ', async () => {

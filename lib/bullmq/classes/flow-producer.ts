@@ -1,4 +1,5 @@
 import { memberIdOf, newTreeId, readChildren } from '../../features/batches/index.js';
+import { checkJobOptionNames } from '../names/option-names.js';
 import { allowProxies } from '../../internal/bind-members.js';
 import { copyOfSettings } from '../../internal/settings-key.js';
 import { requestOf } from '../../queue/index.js';
@@ -158,6 +159,7 @@ export class FlowProducer extends QueueBase<Required<FlowProducerListener>> {
     const visit = (node: FlowJob, parent?: JobsOptions['parent'], siblings: number[] = []): JobNode => {
       const [{ name, data, queueName }, queue] = [node, this.#queueOf(node)];
       const given = { ...flowOpts?.queuesOptions?.[queueName]?.defaultJobOptions, ...node.opts };
+      checkJobOptionNames('FlowProducer', given);
       const rejected = NOT_IN_FLOWS.find((option) => Reflect.get(given, option));
       if (rejected) throw unsupported(`The option ${rejected} in a flow`, 'Remove it, or use queue.add().');
       const index = members.length + sizeOf(node) - 1;

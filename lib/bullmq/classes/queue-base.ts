@@ -17,6 +17,7 @@ import { openRedisClient } from '../connection/redis-client.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
 import { queueNameOf } from '../jobs/stored-job.js';
 import { Tracing } from '../telemetry/tracing.js';
+import { checkClassOptionNames } from '../names/option-names.js';
 import { rejectMembers } from '../names/unsupported.js';
 import type { Untyped } from '../names/untyped.js';
 
@@ -73,6 +74,7 @@ export abstract class QueueBase<
     if (typeof name !== 'string' || name === '')
       throw new InvalidQueueArgumentException('Queue name must be provided');
     if (name.includes(':')) throw new InvalidQueueArgumentException('Queue name cannot contain :');
+    checkClassOptionNames(new.target.name, opts);
     const { telemetry } = opts;
     if (telemetry && !(telemetry.tracer && telemetry.contextManager))
       throw new InvalidQueueArgumentException(

@@ -1,5 +1,6 @@
 import { createHash, getFips } from 'node:crypto';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
+import { checkJobOptionNames, checkRepeatOptionNames } from '../names/option-names.js';
 import { type Scope, SOME_JOBS } from '../connection/calls.js';
 import { rangeOf } from '../jobs/list-jobs.js';
 import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from '../jobs/job-options.js';
@@ -185,6 +186,9 @@ export abstract class QueueSchedulers<
   protected async storeScheduler(given: Omit<Upsert, 'calledAt'>, formerIds: string[] = []) {
     const { id, repeat, template, isRepeatable = false } = given;
     const opts = { ...this.jobsOpts, ...template?.opts };
+    const call = isRepeatable ? 'add()' : 'upsertJobScheduler()';
+    checkRepeatOptionNames(call, repeat);
+    checkJobOptionNames(call, template?.opts);
     const problem =
       isRepeatable && opts.transaction
         ? 'add(): repeat cannot be part of a transaction. Add the job after the commit.'

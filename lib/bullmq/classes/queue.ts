@@ -23,6 +23,7 @@ import type { FinishedStatus, JobProgress, JobType } from '../connection/queue-b
 import { digestOf, type SourceJob, storedJobOf } from '../jobs/stored-job.js';
 import type { JobsAddedMetricAttributes } from '../telemetry/telemetry-types.js';
 import { QUEUE_CALLS, traceCalls } from '../telemetry/tracing.js';
+import { checkJobOptionNames } from '../names/option-names.js';
 import { rejectMembers, USE_MONITORING, warnOfUnused } from '../names/unsupported.js';
 import type { Untyped } from '../names/untyped.js';
 
@@ -117,6 +118,7 @@ export class Queue<
     // The time is stored, so that every copy of the job shows the same one.
     const timestamp = Date.now();
     const forms = jobs.map(({ name, data, opts: own }) => {
+      if (own) checkJobOptionNames(call, own);
       const opts = withDeduplication(own ? Object.assign({}, this.jobsOpts, own) : this.jobsOpts);
       if (opts.transaction !== transaction)
         throw new InvalidQueueArgumentException(

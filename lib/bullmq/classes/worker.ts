@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { countReady } from '../../contract/index.js';
+import { generatorError, isGenerator } from '../../jobs/index.js';
 import { randomUUID } from 'node:crypto';
 import { allowProxies } from '../../internal/bind-members.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -104,6 +105,7 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
         'A sandboxed processor',
         'Import its function and pass that, or use a native job with `isolated: true`.',
       );
+    if (isGenerator(processor)) throw generatorError(`The processor of the queue "${name}"`);
     super(name, opts, opts.lockDuration);
     this.opts = {
       prefix: 'bull',

@@ -1,6 +1,12 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { hasObservable, type JobDelivery, notSubscribed } from '../../jobs/index.js';
+import {
+  generatorError,
+  hasObservable,
+  isGenerator,
+  type JobDelivery,
+  notSubscribed,
+} from '../../jobs/index.js';
 import { errorText, failureOf } from '../../queue/index.js';
 import type { Activity } from './activity.js';
 import { CALL_BYTES, UNORDERED } from '../connection/calls.js';
@@ -144,6 +150,7 @@ export class Attempt implements Activity {
       this.#assertMayStart(job, stalls);
       if (entry.label.flow?.failsWithChild) await assertNoChildFailed(this.binding, entry, this.retriedAt);
       const returned: unknown = await this.#inSpan(() => processor(job as JobInstance, job.token, signal));
+      if (isGenerator(returned)) throw generatorError(`The processor of the queue "${owner.name}"`);
       if (hasObservable(returned)) warnOnce(notSubscribed(`The processor of the queue "${owner.name}"`));
       if (this.dueAt === undefined) {
         if (entry.label.flow?.isParent) await this.#assertMayComplete();
