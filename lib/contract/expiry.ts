@@ -5,9 +5,7 @@ export const CLOCK = Symbol('kinetis-queue:clock');
 
 /** The time from which due times are set, and with which they are compared. */
 export function nowOn(backend: object): number {
-  const own = (backend as { [CLOCK]?(): unknown })[CLOCK]?.();
-  // A proxy around a backend may have made all its methods async.
-  return typeof own === 'number' ? own : Date.now();
+  return (backend as { [CLOCK]?(): number })[CLOCK]?.() ?? Date.now();
 }
 
 /**

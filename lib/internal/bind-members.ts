@@ -1,5 +1,5 @@
 /**
- * Binds the methods and getters of an instance. A program can then wrap it with `Object.create()` or a `Proxy`, which
+ * Binds the methods and getters of an instance. `Object.create()` can then derive a view of it that has other methods, which
  * `#private` fields would otherwise prevent.
  */
 export function bindMembers<Instance extends object>(instance: Instance): Instance {

@@ -7,6 +7,7 @@ import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health
 import { type BackendFactory, connectQueue, defineJob, KinetisQueueModule, memory } from '../../lib/index.js';
 import { sql } from '../../lib/sql.js';
 import { resultsOf } from '../health/results-of.js';
+import { PLAIN } from '../support/feature-fixture.js';
 import { BACKENDS } from '../support/feature-sites.js';
 import { isTested } from '../support/servers.js';
 import { newQueueDatabase } from '../support/sql/server-queue.js';
@@ -56,10 +57,10 @@ async function connectionCheckOf(backend: BackendFactory) {
 }
 
 describe('connectionCheck()', () => {
-  it('uses a count() that a program has replaced', { tags: ['fast'] }, async () => {
+  it('uses count() on a custom backend', { tags: ['fast'] }, async () => {
     const count = () => Promise.reject(new Error('No.'));
     const check = await connectionCheckOf(async (context) =>
-      Object.assign(await memory()(context), { count }),
+      Object.assign(await memory()(context), PLAIN, { count }),
     );
     expect(await check()).toBe('down');
   });

@@ -193,7 +193,7 @@ test(
     const id = await queue.push(new Export('waits'));
     const before = await board.queue(QUEUE);
     const store = (queue.connection.backend as StateStoreBackend).stateStore();
-    const spies = (['read', 'list', 'count'] as const).map((method) =>
+    const spies = (['read', 'lookUp', 'list', 'count'] as const).map((method) =>
       vi.spyOn(store, method).mockRejectedValue(new ConnectionFailed('db.internal did not respond')),
     );
 

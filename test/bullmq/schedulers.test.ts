@@ -3,6 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue, Worker } from '../../lib/bullmq.js';
 import { storedSchedulerOf } from '../../lib/bullmq/schedulers/stored-scheduler.js';
 import { memory } from '../../lib/index.js';
+import { PLAIN } from '../support/feature-fixture.js';
 import { ended, HOUR } from './support/program.js';
 
 const START = Date.UTC(2040, 0);
@@ -114,12 +115,13 @@ describe.for(['its own', 'a separate'])('a scheduler on a backend with %s state 
 
   test('keeps its next job if a repair overtakes the push', async () => {
     const { queue, store, countAt } = await setUp();
-    const { backend } = store.connection;
-    vi.spyOn(backend, 'store').mockImplementationOnce(async (jobs) => {
+    const backend = Object.assign(store.connection.backend, PLAIN);
+    const push = vi.spyOn(backend, 'store').mockImplementationOnce(async (jobs) => {
       await backend.store(jobs);
       return backend.store(jobs);
     });
     await queue.upsertJobScheduler('a', HOURLY);
+    expect(push).toHaveBeenCalled();
     expect(await countAt(1)).toBe(1);
   });
 

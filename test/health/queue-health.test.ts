@@ -17,6 +17,7 @@ import {
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
 import { createConnection } from '../../lib/module/features.js';
 import { ConnectionDirectory } from '../../lib/queue/index.js';
+import { PLAIN } from '../support/feature-fixture.js';
 import { resultsOf } from './results-of.js';
 
 const SECRET = 'hunter2';
@@ -33,7 +34,7 @@ beforeEach(async () => {
   nowMs = 1_000_000;
   answer = null;
   const context = { connection: 'default', warn: () => {} } as Partial<BackendContext> as BackendContext;
-  backend = await memory({ clock: { now: () => nowMs } })(context);
+  backend = Object.assign(await memory({ clock: { now: () => nowMs } })(context), PLAIN);
   const count = backend.count.bind(backend);
   vi.spyOn(backend, 'count').mockImplementation((queue) => (answer === null ? count(queue) : answer()));
   const directory = new ConnectionDirectory();

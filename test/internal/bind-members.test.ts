@@ -13,7 +13,7 @@ test.each(
     rabbitmq: rabbitmq({ url: 'amqp://127.0.0.1' }),
     sqs: sqs({ region: 'eu-central-1', endpoint: 'http://127.0.0.1' }),
   }),
-)('a program can wrap the %s backend with Object.create() or a proxy', async (_, factory) => {
+)('the methods of the %s backend work through Object.create() and a proxy', async (_, factory) => {
   const backend = await factory(testBackendContext());
   for (const wrapper of [Object.create(backend), new Proxy(backend, {})]) {
     expect(wrapper.settlesBeforeReserve).toBe(backend.settlesBeforeReserve);

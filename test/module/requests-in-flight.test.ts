@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent } from '../../lib/event-emitter.js';
 import { defineJob, KinetisQueueModule, memory, Queue, QueueConsumer } from '../../lib/index.js';
 import { deferred } from '../support/eventually.js';
+import { PLAIN } from '../support/feature-fixture.js';
 import { LogLines } from '../support/log-lines.js';
 
 const Invoice = defineJob('invoice', { track: true });
@@ -55,7 +56,7 @@ async function shutDownDuring(action: string) {
   const observed = async (context) => {
     const backend = await memory({ stateStore: true })(context);
     const [store, close] = [backend.store.bind(backend), backend.close.bind(backend)];
-    return Object.assign(backend, {
+    return Object.assign(backend, PLAIN, {
       async store(...args: Parameters<typeof store>) {
         if (action === 'emit') await serverClosed.promise.then(() => new Promise(setImmediate));
         return store(...args).finally(() => events.push('stored'));

@@ -107,7 +107,7 @@ export class Servers {
   }
 
   #remote(process: Process, server: string, target) {
-    const remote = { ...target, builtIn: { isIntact: () => true } };
+    const remote = { ...target };
     for (const method of Object.getOwnPropertyNames(Object.getPrototypeOf(target))) {
       if (method === 'constructor' || (target.capabilities?.browse === false && NOT_ON_BROKER.test(method)))
         continue;

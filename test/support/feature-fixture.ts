@@ -1,11 +1,6 @@
 import { QueueAdmin } from '../../lib/api/index.js';
 import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js';
-import {
-  type FeatureOptions,
-  hasStateStore,
-  isBuiltIn,
-  type QueueBackend,
-} from '../../lib/contract/index.js';
+import { CLOCK, type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib/contract/index.js';
 import type { JobClass } from '../../lib/jobs/index.js';
 import { createConnection } from '../../lib/module/features.js';
 import type { QueueConnection } from '../../lib/queue/index.js';
@@ -23,16 +18,25 @@ export interface Servers {
 /** Runs in place of a call to a server. `name` is the method, such as "settle" or "state.write". */
 export type Interceptor = (name: string, call: () => Promise<unknown>, args: unknown[]) => Promise<unknown>;
 
-/** Returns `target` with other values for some members, and with its methods passed through `intercept`. */
+/** These contact no server, except that `evictionPolicy()` does so once for each connect. */
+const SYNCHRONOUS = new Set<PropertyKey>(['checkJobs', 'limitControls', 'evictionPolicy', CLOCK]);
+
+/** Hides what makes a backend or a state store a built-in one. It then gets every job and record through its public methods. */
+export const PLAIN = { commit: undefined, lookUp: undefined };
+
+/** Returns a plain wrapper of a backend or a state store. See `intercepted()`. */
 export function wrap<T extends object>(target: T, members: object, intercept?: Interceptor, prefix = ''): T {
+  return intercepted(target, { ...PLAIN, ...members }, intercept, prefix);
+}
+
+/** Returns `target` with other values for some members, and with its methods passed through `intercept`. */
+function intercepted<T extends object>(target: T, members: object, intercept?: Interceptor, prefix = ''): T {
   return new Proxy(target, {
     get(_, name) {
       if (Object.hasOwn(members, name)) return Reflect.get(members, name);
       const value: unknown = Reflect.get(target, name, target);
       if (typeof value !== 'function') return value;
-      // These methods are synchronous, and contact no server. The last one does, but only once for each connect.
-      if (intercept === undefined || ['checkJobs', 'limitControls', 'evictionPolicy'].includes(String(name)))
-        return value.bind(target);
+      if (intercept === undefined || SYNCHRONOUS.has(name)) return value.bind(target);
       // It is synchronous too, but the lookups that it returns contact the server.
       if (name === 'lookupsDuring')
         return (transaction: unknown) => wrap(value.call(target, transaction), {}, intercept, prefix);
@@ -58,8 +62,7 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
   ) {
     if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
     const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
-    const builtIn = { isIntact: () => isBuiltIn(jobs) };
-    super(wrap(jobs, { featureOptions, builtIn }, intercept), classes);
+    super(intercepted(jobs, { featureOptions }, intercept), classes);
     // A wrapped store is not part of commits, so a test that intercepts sees every step.
     const backend =
       intercept === undefined || keepsStore

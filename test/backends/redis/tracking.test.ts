@@ -151,7 +151,7 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     expect(await backend.count('default')).toMatchObject({ ready: 1 });
   });
 
-  it('keeps the records in the state store of a wrapper that sends its jobs elsewhere', async () => {
+  it('keeps the records in the state store of a plain wrapper that sends its jobs elsewhere', async () => {
     const [jobs, state] = [await open(), await open()];
     const wrapper = wrap(jobs.backend, { stateStore: state.backend.stateStore });
     const producer = new FeatureFixture({ jobs: wrapper, state: wrapper }, { track: true });

@@ -24,12 +24,12 @@ export const isCrashing = (): boolean => process.env['APP_LOSES_PUSHES'] !== und
 const SHORT_LEASE = { leaseSeconds: 3 };
 
 /**
- * No push reaches the queue, so features stay between recording a push and confirming it. Replacing `store()` turns commits
- * off, which would leave no such state. All other processes use them. An ack is lost if its chain goes on in `handed-on`.
+ * No push reaches the queue, so features stay between recording a push and confirming it. A commit would leave no such
+ * state, so only the other processes use commits. An ack is lost if its chain goes on in `handed-on`.
  */
 function losingPushes(factory: BackendFactory): BackendFactory {
   return async (context) => {
-    const backend = await factory(context);
+    const backend = Object.assign(await factory(context), { commit: undefined });
     backend.store = async (jobs) => {
       for (const { id, body } of jobs) void report({ event: 'lost', id, label: body });
       return jobs.map(() => ({ status: 'unknown', error: new OutcomeUnknown('The test lost this push.') }));

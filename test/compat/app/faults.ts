@@ -21,6 +21,8 @@ export function signalAndCopyMessages(id: string, name: string): Promise<NewJob[
   return withBackend(async (backend, client) => {
     const stored: NewJob[] = [];
     const store = backend.store.bind(backend);
+    // A commit would bypass `store()`.
+    Reflect.set(backend, 'commit', undefined);
     backend.store = (messages, options) => {
       stored.push(...messages);
       return store(messages, options);

@@ -1,7 +1,7 @@
 // A broker does not say which messages it has deleted.
 import { describe, expect, it, vi } from 'vitest';
 import { ClearableQueue, DeferJobException, Job, QueueSchedules } from '../../../lib/index.js';
-import { firedBy } from '../../support/feature-fixture.js';
+import { firedBy, PLAIN } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { BROKER, childOf, DAY, Order, shop } from './support.js';
 
@@ -55,7 +55,7 @@ it('undoes a parent whose child is cancelled at its start, and then purged', asy
 
 /** The worker of the next job crashes. A broker requeues the message at once, so it is purged while the claim lasts. */
 async function crashAndPurge(site, { queue = site.name, state = 'ready', before = () => undefined } = {}) {
-  const { jobs } = site.servers;
+  const jobs = Object.assign(site.servers.jobs, PLAIN);
   const reserve = vi.spyOn(jobs, 'reserve');
   await site.dieAfter(/claimMs/, (process) => process.worker({ queues: [queue] }).processNext(0.001));
   const [{ receipt }] = await reserve.mock.results[0].value;
