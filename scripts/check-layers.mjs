@@ -16,7 +16,7 @@ const CORE = [...FEATURE, 'features', 'api', 'events', ...NEST];
  */
 const LAYERS = {
   internal: ['semver'],
-  contract: ['encryption/option.ts'],
+  contract: [],
   jobs: ['contract', 'acorn', ...NEST],
   events: ['contract', ...NEST],
   encryption: ['contract', 'jobs'],

@@ -1,5 +1,4 @@
 import * as v from 'valibot';
-import { ENCRYPTION, type EncryptionOptions } from '../encryption/option.js';
 import {
   BOOLEAN,
   type EntriesOf,
@@ -12,6 +11,7 @@ import {
 import { SQL_ONLY } from './advice.js';
 import type { Capabilities } from './capabilities.js';
 import { byQueue, isName, NAME, POSITIVE_SECONDS } from './checks.js';
+import { ENCRYPTION, type EncryptionOptions } from './encryption-option.js';
 import { QueueConfigurationException } from './exceptions.js';
 import { LIMITS, type QueueLimits } from './limits.js';
 
@@ -62,8 +62,6 @@ export interface FeatureOptions {
   /** Encrypts sensitive values before they are stored. All processes that use the connection need it. Defaults to no encryption. */
   readonly encryption?: EncryptionOptions | undefined;
 }
-
-export { type EncryptionOptions };
 
 /** The retention of finished tracked jobs. */
 export interface HistoryOptions {

@@ -1,6 +1,5 @@
 import * as v from 'valibot';
-import { FEATURE_OPTIONS, LIMITS, NAME_PATTERN } from '../../contract/index.js';
-import { ENCRYPTION_KEYS } from '../../encryption/option.js';
+import { ENCRYPTION_KEYS, FEATURE_OPTIONS, LIMITS, NAME_PATTERN } from '../../contract/index.js';
 import { must, type Schema } from '../../internal/options.js';
 import { choiceOf, COUNT, listOf, matching, type OptionTable, SECONDS, TRUE_OR_FALSE } from './option.js';
 

@@ -78,6 +78,7 @@ test.each(rejected)('lint rejects $file by $rule', ({ file, rule }) => {
 
 test.each([
   ['contract/a.ts', '../jobs/job.js', false],
+  ['contract/a.ts', '../encryption/keys.js', false],
   ['contract/a.ts', '@nestjs/common', false],
   ['contract/a.ts', '../internal/time.js', true],
   ['worker/a/b.ts', '../../backends/memory/memory.js', false],

@@ -1,4 +1,3 @@
-// The option `encryption`. The contract imports this file, so it must not import the contract.
 import * as v from 'valibot';
 import { describeType } from '../internal/describe.js';
 import { must, type Schema, strictOptions } from '../internal/options.js';
