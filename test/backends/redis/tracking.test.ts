@@ -159,6 +159,15 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     expect(await producer.queue.job(await producer.push('a')).status()).toMatchObject({ state: 'waiting' });
   });
 
+  it('sends every record through a store whose lookUp() is hidden', async () => {
+    const { backend, push } = await open();
+    const store = Object.assign(backend.stateStore(), { lookUp: undefined });
+    const [read, write] = [vi.spyOn(store, 'read'), vi.spyOn(store, 'write')];
+    expect(await (await push('a')).status()).toMatchObject({ state: 'waiting' });
+    expect(write).toHaveBeenCalled();
+    expect(read).toHaveBeenCalled();
+  });
+
   it('records a success before a prefetched job takes its slot', async () => {
     const { process, push, records, settled } = await open();
     for (let count = 0; count < 10; count += 1) await push('a');
