@@ -1,4 +1,5 @@
 // `--url` names a server directly, for applications whose connections are configured in code.
+import { QUOTED } from '../internal/server-url.js';
 import { CONNECTION_OPTIONS } from '../module/configuration/connection-options.js';
 import { peekAtDotEnv } from '../module/configuration/env-file.js';
 import { usageError } from '../module/configuration/flags.js';
@@ -27,8 +28,10 @@ export function readUrlFlag(flag: string, environment: Environment): GivenServer
     );
   const backend = backendOf(url);
   if (backend !== undefined) return { backend, url };
+  const source = isName ? flag : '--url';
+  if (QUOTED.pattern.test(url)) throw usageError(`${source} ${QUOTED.problem}`);
   throw usageError(
-    `${isName ? flag : '--url'} ${url === '' ? 'is empty. It ' : ''}must be a URL that starts with postgres://, mysql://, ` +
+    `${source} ${url === '' ? 'is empty. It ' : ''}must be a URL that starts with postgres://, mysql://, ` +
       'mariadb://, sqlite:, redis://, rediss://, amqp:// or amqps://.',
   );
 }

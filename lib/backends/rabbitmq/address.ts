@@ -1,4 +1,7 @@
+import * as v from 'valibot';
 import { hostWithPort } from '../../contract/index.js';
+import { must } from '../../internal/options.js';
+import { urlProblem } from '../../internal/server-url.js';
 
 /** One RabbitMQ node, with the field names of amqplib. */
 export interface BrokerAddress {
@@ -14,49 +17,61 @@ export interface BrokerAddress {
   readonly parameters: readonly string[];
 }
 
-const SCHEME = /^amqps?:\/\//i;
-/** The groups are the scheme, the credentials, the comma-separated hosts and the rest. */
-const HOST_LIST = /^(amqps?:\/\/)([^/?#]*@)?([^/?#@]*)(\/(?!\/).*|[?#].*)?$/i;
+const EXAMPLE = 'amqp://user:password@host:5672/vhost';
+/** The groups are the scheme with the credentials, the comma-separated hosts and the rest. */
+const HOST_LIST = /^(amqps?:\/\/(?:[^/?#]*@)?)([^/?#@]*)(\/(?!\/).*|[?#].*)?$/i;
 
-/** Returns the addresses in a URL, or null if it is invalid. */
-export function brokerAddresses(url: string): readonly BrokerAddress[] | null {
-  const addresses = splitUrls(url).map(brokerAddress);
-  return addresses.every((address) => address !== null) ? addresses : null;
-}
+/** One URL or an array of them. Each may list several hosts. */
+export const BROKER_ADDRESSES = v.pipe(
+  must(
+    `a URL such as ${EXAMPLE}, or an array of such URLs`,
+    v.union([v.string(), v.pipe(v.array(v.string()), v.nonEmpty())]),
+    { secret: true },
+  ),
+  v.transform((given) => [given].flat().flatMap(splitUrls)),
+  v.check(
+    (urls) => !urls.some(problemOf),
+    ({ input }) => input.map(problemOf).find(Boolean) ?? '',
+  ),
+  v.transform((urls) => urls.map(brokerAddress)),
+);
 
 /** Accepts `amqp://a,amqp://b`, and also `amqp://user:password@a,b:5673/vhost`, where the hosts share the rest. */
 function splitUrls(text: string): readonly string[] {
-  const parts = text.split(',');
-  if (parts.every((part) => SCHEME.test(part))) return parts;
-  const [, scheme = '', user = '', hosts = '', rest = ''] = HOST_LIST.exec(text) ?? [];
-  return hosts.split(',').map((host) => `${scheme}${user}${host}${rest}`);
+  return text
+    .trim()
+    .split(/\s*,\s*(?=amqps?:\/\/)/i)
+    .flatMap((url) => {
+      const [, start = '', hosts, rest = ''] = HOST_LIST.exec(url) ?? [];
+      return hosts?.split(/\s*,\s*/).map((host) => start + host + rest) ?? url;
+    });
 }
 
-function brokerAddress(text: string): BrokerAddress | null {
-  if (!SCHEME.test(text) || !URL.canParse(text)) return null;
+function problemOf(url: string): string | undefined {
+  const problem = urlProblem(url, {
+    example: EXAMPLE,
+    severalHosts: 'Begin each URL with amqp:// or amqps://.',
+  });
+  const isBroker = /^amqps?:\/\/[^/?#]/i.test(url);
+  return problem ?? (isBroker ? undefined : `must be a URL such as ${EXAMPLE}, with that scheme and a host.`);
+}
+
+function brokerAddress(text: string): BrokerAddress {
   const url = new URL(text);
-  if (url.hostname === '') return null;
   const heartbeat = Number(url.searchParams.get('heartbeat') ?? Number.NaN);
   const hasCredentials = url.username !== '' || url.password !== '';
-  // After an unencoded "?", the rest of a password looks like a parameter.
-  const mayBeSecret = !hasCredentials && url.search.includes('@');
-  try {
-    return {
-      protocol: url.protocol === 'amqps:' ? 'amqps' : 'amqp',
-      hostname: url.hostname.replace(/^\[|\]$/g, ''),
-      ...(url.port === '' ? {} : { port: Number(url.port) }),
-      ...(hasCredentials
-        ? { username: decodeURIComponent(url.username), password: decodeURIComponent(url.password) }
-        : {}),
-      // amqplib decodes it.
-      vhost: url.pathname.slice(1),
-      ...(Number.isInteger(heartbeat) && heartbeat >= 0 ? { heartbeatSeconds: heartbeat } : {}),
-      parameters: mayBeSecret ? ['***'] : [...url.searchParams.keys()],
-    };
-  } catch {
-    // The user name or password has an unencoded "%".
-    return null;
-  }
+  return {
+    protocol: url.protocol === 'amqps:' ? 'amqps' : 'amqp',
+    hostname: url.hostname.replace(/^\[|\]$/g, ''),
+    ...(url.port === '' ? {} : { port: Number(url.port) }),
+    ...(hasCredentials
+      ? { username: decodeURIComponent(url.username), password: decodeURIComponent(url.password) }
+      : {}),
+    // amqplib decodes it.
+    vhost: url.pathname.slice(1),
+    ...(Number.isInteger(heartbeat) && heartbeat >= 0 ? { heartbeatSeconds: heartbeat } : {}),
+    parameters: [...url.searchParams.keys()],
+  };
 }
 
 /** Formats an address for a message, without its credentials. */

@@ -12,7 +12,7 @@ import {
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { integer, must, oneOf } from '../../internal/options.js';
-import { type BrokerAddress, brokerAddresses } from './address.js';
+import { BROKER_ADDRESSES } from './address.js';
 
 /**
  * Where delayed jobs wait. `ladder` uses up to 22 queues that all delays of a queue share. `hold` uses one self-expiring
@@ -86,20 +86,6 @@ export const MAX_TTL_MS = 4_294_967_295;
 /** The longest TTL of a hold queue, which expires after twice its TTL. */
 export const MAX_HOLD_MS = Math.floor(MAX_TTL_MS / 2);
 
-const ADDRESSES = v.pipe(
-  v.unknown(),
-  v.transform((url) => {
-    const urls: readonly unknown[] = Array.isArray(url) ? url : [url];
-    return urls.flatMap((text) => (typeof text === 'string' ? brokerAddresses(text) : null));
-  }),
-  v.custom<BrokerAddress[]>(
-    (addresses) => Array.isArray(addresses) && addresses.length > 0 && !addresses.includes(null),
-    // The value is not shown, because it may contain a password.
-    'must be a URL such as amqp://user:password@host:5672/vhost, or an array of such URLs. Percent-encode any "/", ' +
-      '"?", "#" and "%" in the user name and password.',
-  ),
-);
-
 const TLS = must(
   "an object with Node's TLS options",
   v.custom<TlsOptions>((value) => typeof value === 'object' && value !== null),
@@ -135,7 +121,7 @@ const DEAD_LETTERS = v.lazy((input) =>
 );
 
 export const RABBITMQ_OPTIONS = backendOptions({
-  url: v.nullish(ADDRESSES, 'amqp://127.0.0.1:5672'),
+  url: v.nullish(BROKER_ADDRESSES, 'amqp://127.0.0.1:5672'),
   tls: v.optional(TLS, {}),
   connectTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),
   confirmTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),

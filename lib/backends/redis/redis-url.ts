@@ -1,29 +1,16 @@
 import * as v from 'valibot';
-import { must } from '../../internal/options.js';
+import { serverUrl } from '../../internal/server-url.js';
 
 const SCHEME = /^(?:redis|valkey)(s?):\/\//i;
 
 /** The result starts with `redis://` or `rediss://`. ioredis turns TLS on for no other spelling. */
 export const REDIS_URL = v.pipe(
-  must(
-    'a URL such as redis://user:password@host:6379/0, or rediss:// for TLS',
-    v.pipe(v.string(), v.trim(), v.regex(SCHEME)),
-    { secret: true, advice: 'It must begin with its scheme, and have no quotes around it.' },
-  ),
-  v.check(isParsable, 'is not a valid URL. Percent-encode the password with encodeURIComponent().'),
+  serverUrl(SCHEME, {
+    example: 'redis://user:password@host:6379/0',
+    severalHosts: 'Name one server, or list the hosts in cluster.nodes or options.sentinels of redis().',
+  }),
   v.transform((url) => url.replace(SCHEME, (_, secure: string) => (secure ? 'rediss://' : 'redis://'))),
 );
-
-function isParsable(text: string): boolean {
-  try {
-    const { username, password } = new URL(text);
-    // ioredis decodes the credentials, and would throw later for a lone "%".
-    decodeURIComponent(`${username}:${password}`);
-    return true;
-  } catch {
-    return false;
-  }
-}
 
 /** The options of ioredis that work as strings, and that the queue does not override. */
 const URL_PARAMETERS =
@@ -60,15 +47,11 @@ export function withAppliedParameters(
     );
   }
   const ignored = [...url.searchParams].filter(([name]) => !isApplied(name));
-  // With an unencoded "?" in the password, the rest of the password looks like parameters.
-  const mayBePassword = login === '' && ignored.flat().some((part) => part.includes('@'));
   for (const [name] of ignored) {
     url.searchParams.delete(name);
     // This one has its own warning.
-    if (name === 'keyPrefix' && !mayBePassword) continue;
-    const warning = mayBePassword
-      ? 'redis(): the URL has an "@" after a "?". Percent-encode the password with encodeURIComponent().'
-      : `redis(): the URL parameter "${name}" is ignored. Remove it. Use rediss:// for TLS, and \`options\` for other settings.`;
+    if (name === 'keyPrefix') continue;
+    const warning = `redis(): the URL parameter "${name}" is ignored. Remove it. Use rediss:// for TLS, and \`options\` for other settings.`;
     if (!warnings.includes(warning)) warnings.push(warning);
   }
   return ignored.length === 0 ? text : url.href;

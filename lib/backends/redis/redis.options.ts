@@ -21,6 +21,7 @@ import {
   strictOptions,
 } from '../../internal/options.js';
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
+import { HOST } from '../../internal/server-url.js';
 import { type Credentials, credentialsFrom, type Login } from './credentials.js';
 import { DEFAULT_PREFIX, keyPrefixWarnings, localhostWarnings } from './misplaced-jobs.js';
 import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
@@ -115,16 +116,6 @@ export interface Impatience {
 
 export type RedisSettings = ReturnType<typeof redisSettings>;
 
-const HOST = must(
-  'a hostname or an IP address without a port',
-  v.pipe(
-    v.string(),
-    v.check((host) => !/[\s/@]|^[^:]*:\d+$/.test(host)),
-    v.transform((host) => host.replace(/^\[(.*)]$/, '$1')),
-  ),
-  { secret: true, advice: 'Pass a URL as `url`.' },
-);
-
 const TEXT = must('a string', v.pipe(v.union([v.string(), v.number()]), v.transform(String)), {
   secret: true,
 });
@@ -205,6 +196,7 @@ export function redisSettings(given: GivenOptions, impatience: Impatience = {}) 
   const clients = givenClientOptions(source);
   const urls = [parsed.url, ...(parsed.cluster?.nodes ?? [])].filter((url) => typeof url === 'string');
   assertDatabases(clients, parsed.url);
+  if (parsed.client === undefined) assertHosts(clients);
   warnings.push(
     ...keyPrefixWarnings(clients, urls, prefix),
     ...localhostWarnings(given),
@@ -237,6 +229,17 @@ function assertDatabases(clients: readonly ClientOptions[], url = 'redis://'): v
     `redis(): the database in ${inUrl === null ? 'the ioredis option db' : 'url'} must be a number, as in ` +
       'redis://host:6379/0. If it comes from a variable, check that the variable is set.',
   );
+}
+
+/** ioredis takes any string as a host, and takes a sentinel that is a string for one on localhost. */
+function assertHosts(clients: readonly ClientOptions[]): void {
+  const sentinels: unknown[] = clients.flatMap((client) => client.sentinels ?? []);
+  if (sentinels.some((sentinel) => typeof sentinel === 'string'))
+    throw new QueueConfigurationException(
+      'redis(): each of options.sentinels must be { host, port }, but got a string.',
+    );
+  for (const { host } of [...clients, ...sentinels].map((each) => Object(each)))
+    if (host) parseOptions('redis(): the ioredis option host', HOST, host, QueueConfigurationException);
 }
 
 /** Returns every object of ioredis options that the application has supplied. */

@@ -21,6 +21,7 @@ import {
   strictOptions,
 } from '../../internal/options.js';
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
+import { HOST } from '../../internal/server-url.js';
 import { readServerUrl, readUrl, type Server, type UrlContext } from './database-url.js';
 import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
@@ -175,7 +176,9 @@ const SERVER = strictOptions({
   // "sqlite" is listed for the error message. It selects the schema above.
   driver: oneOf('sqlite', 'postgresql', 'mariadb', 'mysql') as v.GenericSchema<unknown, Server['driver']>,
   url: v.optional(URL_TEXT),
-  host: v.optional(text('a host name')),
+  host: v.optional(
+    v.lazy((given) => (given === '' || String(given).startsWith('/') ? text('a host name') : HOST)),
+  ),
   port: v.optional(v.pipe(DIGITS, integer(1, 65_535))),
   user: v.optional(text('a user name')),
   password: v.optional(

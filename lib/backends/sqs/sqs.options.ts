@@ -8,6 +8,7 @@ import {
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { BOOLEAN, integer, must } from '../../internal/options.js';
+import { serverUrl } from '../../internal/server-url.js';
 import { BATCH_BYTES, MAX_NAME_LENGTH, MAX_VISIBILITY_SECONDS } from './message.js';
 
 /**
@@ -60,11 +61,7 @@ const MAX_WAIT_SECONDS = 5;
 /** The longest long poll that SQS allows. */
 const MAX_IDLE_POLL_SECONDS = 20;
 
-const ENDPOINT = must(
-  'a URL such as https://sqs.eu-central-1.amazonaws.com',
-  v.pipe(v.string(), v.regex(/^https?:\/\//i), v.url()),
-  { secret: true },
-);
+const ENDPOINT = serverUrl(/^https?:/i, { example: 'https://sqs.eu-central-1.amazonaws.com' });
 
 /** The SDK's own type would make the declaration files import `@smithy/types`, which pnpm hides from this package. */
 const CREDENTIALS = must(

@@ -1,24 +1,20 @@
 import * as v from 'valibot';
-import { brokerAddresses } from '../../backends/rabbitmq/address.js';
+import { BROKER_ADDRESSES } from '../../backends/rabbitmq/address.js';
 import { RABBITMQ_OPTIONS as RABBITMQ } from '../../backends/rabbitmq/rabbitmq.options.js';
 import { SQS_OPTIONS as SQS } from '../../backends/sqs/sqs.options.js';
-import { integer, must } from '../../internal/options.js';
+import { integer } from '../../internal/options.js';
 import { CONNECTION_OPTIONS } from './connection-options.js';
 import { matching, numeric, type OptionTable, TRUE_OR_FALSE } from './option.js';
 
 /** The keys are options of `rabbitmq()`. All processes that share a queue must declare it with the same options. */
 export const RABBITMQ_OPTIONS = {
   url: {
-    schema: must(
-      'a URL such as amqp://user:password@host-a,host-b:5672/vhost, or several URLs separated by commas',
-      v.pipe(
-        v.string(),
-        v.check((url) => brokerAddresses(url) !== null),
+    schema: v.pipe(
+      v.string(),
+      v.check(
+        (url) => v.is(BROKER_ADDRESSES, url),
+        ({ input }) => v.safeParse(BROKER_ADDRESSES, input).issues?.[0].message ?? '',
       ),
-      {
-        secret: true,
-        advice: 'Percent-encode special characters in the password with encodeURIComponent().',
-      },
     ),
     acceptsUrl: true,
     variable: 'QUEUE_RABBITMQ_<NAME>_URL',

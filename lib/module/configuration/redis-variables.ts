@@ -10,7 +10,7 @@ export const REDIS_OPTIONS = {
       REDIS_URL,
       v.check(
         (url) => /^(\/\d*)?$/.test(new URL(url).pathname),
-        'must have only a database number as its path, and a password that is encoded with encodeURIComponent().',
+        'must have only a database number as its path.',
       ),
     ),
     acceptsUrl: true,

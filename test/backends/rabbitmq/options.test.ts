@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { brokerAddresses, hostAndPort } from '../../../lib/backends/rabbitmq/address.js';
+import { hostAndPort } from '../../../lib/backends/rabbitmq/address.js';
 import { rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../../lib/rabbitmq.js';
@@ -12,6 +12,8 @@ const refused: readonly [why: string, options: { readonly [option: string]: unkn
   ['an array with one invalid URL', { url: ['amqp://a', 'user:hunter2@b'] }, /\burl\b/],
   ['a host list with an empty entry', { url: 'amqp://user:hunter2@a,,b' }, /\burl\b/],
   ['a password with a stray percent sign', { url: 'amqp://user:hunter2%@a' }, /\burl\b/],
+  ['a list with another scheme', { url: 'amqp://a,http://b' }, /\burl\b/],
+  ['an empty URL', { url: '' }, /\burl\b/],
   ['an empty array of URLs', { url: [] }, /\burl\b/],
   ['a URL that is not a string', { url: 7 }, /\burl\b/],
   ['TLS options that are not an object', { tls: 'yes' }, /\btls\b/],
@@ -26,15 +28,14 @@ const refused: readonly [why: string, options: { readonly [option: string]: unkn
   ['a prefix with a dot', { queuePrefix: 'shop.' }, /queuePrefix/],
 ];
 
-const addresses: readonly [text: string, hosts: readonly string[] | null][] = [
+const addresses: readonly [text: string, hosts: readonly string[]][] = [
   ['amqp://host', ['guest@host:5672/']],
   ['amqp://user:p%40ss@host:5673/shop', ['user:p@ss@host:5673/shop']],
   ['amqps://host', ['guest@host:5671/']],
   ['amqp://[::1]:5673', ['guest@::1:5673/']],
   ['amqp://user:pw@a,b:5673,c/shop', ['user:pw@a:5672/shop', 'user:pw@b:5673/shop', 'user:pw@c:5672/shop']],
   ['amqp://a/one,amqps://b/two', ['guest@a:5672/one', 'guest@b:5671/two']],
-  ['amqp://a,http://b', null],
-  ['', null],
+  [' amqp://u:a,b@a, amqp://b, c\r', ['u:a,b@a:5672/', 'guest@b:5672/', 'guest@c:5672/']],
 ];
 
 describe('rabbitmq()', () => {
@@ -46,11 +47,13 @@ describe('rabbitmq()', () => {
   });
 
   it.each(addresses)('parses the URL %j', (text, hosts) => {
-    const read = brokerAddresses(text)?.map(({ protocol, hostname, port, username, password, vhost }) => {
-      const user = username === undefined ? 'guest' : `${username}:${password}`;
-      return `${user}@${hostname}:${port ?? (protocol === 'amqps' ? 5671 : 5672)}/${vhost}`;
-    });
-    expect(read ?? null).toEqual(hosts);
+    const read = rabbitMqSettings({ url: text }).addresses.map(
+      ({ protocol, hostname, port, username, password, vhost }) => {
+        const user = username === undefined ? 'guest' : `${username}:${password}`;
+        return `${user}@${hostname}:${port ?? (protocol === 'amqps' ? 5671 : 5672)}/${vhost}`;
+      },
+    );
+    expect(read).toEqual(hosts);
   });
 
   it.each([
@@ -58,7 +61,7 @@ describe('rabbitmq()', () => {
     ['amqp://ada:hunter2@host', 'host:5672'],
     ['amqps://ada:hunter2@host', 'host:5671'],
   ])('shows %s in errors as %s', (url, shown) => {
-    expect(brokerAddresses(url)?.map(hostAndPort)).toEqual([shown]);
+    expect(rabbitMqSettings({ url }).addresses.map(hostAndPort)).toEqual([shown]);
   });
 
   it('names amqplib if it cannot be loaded', () => expectNeedsPackage('amqplib', rabbitmq()));
@@ -74,7 +77,6 @@ describe('rabbitmq()', () => {
     [{ url: 'amqp://a?heartbeat=0' }, []],
     [{ url: 'amqp://a?heartbeat=soon' }, ['heartbeat']],
     [{ url: 'amqp://a?heartbeat=5', heartbeatSeconds: 10 }, ['heartbeat']],
-    [{ url: 'amqp://ada:12?hunter2@a' }, ['***']],
   ])('warns once about each ignored URL parameter of %j', async (options, names) => {
     const warnings: string[] = [];
     await rabbitmq(options)(testBackendContext('default', (warning) => warnings.push(warning)));

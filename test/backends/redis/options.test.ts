@@ -104,12 +104,6 @@ describe.runIf(isTested('memory'))('an option of redis() that has no effect', ()
     expect(warnings.join()).not.toContain('hunter2');
   });
 
-  it('is not named if it may be the rest of an unencoded password', async () => {
-    const { warnings } = await openWith({ url: 'redis://app:1?hunter2=a@127.0.0.1' });
-    expect(warnings).toEqual([expect.stringContaining('encodeURIComponent')]);
-    expect(warnings.join()).not.toContain('hunter2');
-  });
-
   it('is not warned about if it comes from a variable that is not set', async () => {
     const { warnings } = await openWith({
       url: 'redis://127.0.0.1',
