@@ -122,7 +122,7 @@ const DEAD_LETTERS = v.lazy((input) =>
 
 export const RABBITMQ_OPTIONS = backendOptions({
   url: v.nullish(BROKER_ADDRESSES, 'amqp://127.0.0.1:5672'),
-  tls: v.optional(TLS, {}),
+  tls: v.optional(TLS),
   connectTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),
   confirmTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),
   // AMQP stores the interval in two bytes.
@@ -146,7 +146,7 @@ const SETTINGS = v.pipe(
   // amqplib would ignore the TLS options and send the password unencrypted.
   v.forward(
     v.check(
-      ({ url, tls }) => Object.keys(tls).length === 0 || url.every(({ protocol }) => protocol === 'amqps'),
+      ({ url, tls }) => tls === undefined || url.every(({ protocol }) => protocol === 'amqps'),
       'is set, but a URL starts with amqp://. Change it to amqps://, or remove the tls option.',
     ),
     ['tls'],
@@ -185,12 +185,6 @@ export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSet
         : 'Only "heartbeat" is read from the URL. Use the options of rabbitmq() for TLS and timeouts.';
     return `rabbitmq(): the URL parameter "${name}" is ignored. ${advice}`;
   });
-  if (options.tls !== undefined && settings.addresses.some(({ protocol }) => protocol === 'amqp')) {
-    warnings.push(
-      'rabbitmq(): the connection is not encrypted, because an empty "tls" option does not turn on TLS. Change the URL ' +
-        'to amqps://, or remove the option.',
-    );
-  }
   if ('url' in options && (options.url ?? null) === null) {
     warnings.push(checkMissingServer(`rabbitmq(): url is ${options.url}`, "url: 'amqp://127.0.0.1:5672'"));
   }

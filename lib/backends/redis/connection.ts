@@ -5,10 +5,16 @@ import { InFlight } from '../../internal/in-flight.js';
 import { NoPassword } from '../../internal/password.js';
 import { NO_SENTINEL_PASSWORD } from './credentials.js';
 import { FailFast } from './fail-fast.js';
-import { databaseWarning } from './misplaced-jobs.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
-import { isReply, isTimeout, NoResponse, withoutArguments } from './server-errors.js';
+import {
+  DatabaseNotSelected,
+  isReply,
+  isSelectRejected,
+  isTimeout,
+  NoResponse,
+  withoutArguments,
+} from './server-errors.js';
 import { type IoRedis, Sockets } from './sockets.js';
 
 export type Argument = string | Buffer | number;
@@ -49,7 +55,7 @@ export class RedisConnection {
   onServerChange = (): unknown => undefined;
   readonly #settings: RedisSettings;
   readonly #onFailure: ((error: unknown) => void) | undefined;
-  #warn: ((message: string) => void) | undefined;
+
   readonly #sockets: Sockets;
   readonly #inFlight = new InFlight();
   readonly #freezes = new FreezeWatch();
@@ -62,12 +68,7 @@ export class RedisConnection {
   #isClosed = false;
 
   /** `onFailure` is called with the error of each command that fails. */
-  constructor(
-    settings: RedisSettings,
-    onFailure?: (error: unknown) => void,
-    warn?: (message: string) => void,
-  ) {
-    this.#warn = warn;
+  constructor(settings: RedisSettings, onFailure?: (error: unknown) => void) {
     this.#settings = settings;
     this.#onFailure = onFailure;
     this.#sockets = new Sockets(settings.commandTimeoutMs, settings.impatience.connectTimeoutMs);
@@ -159,11 +160,18 @@ export class RedisConnection {
       ? new FailFast(client, this.#sockets, this.#settings)
       : undefined;
     let timedOut = false;
+    // After a rejected SELECT, ioredis would go on in database 0, where other applications may have jobs too.
+    let isOnOtherDatabase = false;
     // ioredis prints an error that has no listener. It becomes the cause of the next command that fails.
     for (const event of ['error', 'node error']) {
       client.on(event, (error: unknown) => {
-        this.#warnOfDatabase(error);
-        this.#lastError = withoutArguments(error);
+        if (isOnOtherDatabase) return;
+        isOnOtherDatabase = isSelectRejected(error);
+        this.#lastError = isOnOtherDatabase ? new DatabaseNotSelected(error) : withoutArguments(error);
+        if (isOnOtherDatabase) {
+          release('fail');
+          client.disconnect();
+        }
         timedOut ||= isTimeout(error) && !this.#isConnectTimeout(error);
       });
     }
@@ -183,6 +191,7 @@ export class RedisConnection {
     );
     client.on('connecting', () => (timedOut = false));
     client.on('ready', () => {
+      if (isOnOtherDatabase) return;
       this.#lastError = undefined;
       timedOut = false;
       release('send');
@@ -201,14 +210,6 @@ export class RedisConnection {
     return (
       error instanceof DeadlineExceeded && error.timeoutMs === this.#settings.impatience.connectTimeoutMs
     );
-  }
-
-  /** It warns once, although every reconnect has the same error. */
-  #warnOfDatabase(error: unknown): void {
-    const warning = databaseWarning(error);
-    if (warning === null) return;
-    this.#warn?.(warning);
-    this.#warn = undefined;
   }
 
   #dispatch(opened: Opened, name: string, args: readonly Argument[], purpose: Purpose): Promise<unknown> {

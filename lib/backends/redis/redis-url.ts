@@ -15,6 +15,8 @@ export const REDIS_URL = v.pipe(
 /** The options of ioredis that work as strings, and that the queue does not override. */
 const URL_PARAMETERS =
   'host port path username password family tls connectionName protocol disconnectTimeout'.split(' ');
+/** One of these that differs from the setting in effect is an error, so none needs a warning. */
+const CHECKED_PARAMETERS = 'host port db username password keyPrefix'.split(' ');
 export const SENTINEL_PARAMETERS =
   'db name role sentinelUsername sentinelPassword sentinelTLS enableTLSForSentinelMode failoverDetector'.split(
     ' ',
@@ -41,16 +43,10 @@ export function withAppliedParameters(
   };
   const isApplied = (name: string): boolean =>
     [...URL_PARAMETERS, ...alsoApplied].includes(name) && !main[name];
-  if (/^(false|0)$/i.test(url.searchParams.get('tls') ?? '')) {
-    warnings.push(
-      'redis(): the URL parameter "tls" turns TLS on, whatever its value. Remove it to turn TLS off.',
-    );
-  }
   const ignored = [...url.searchParams].filter(([name]) => !isApplied(name));
   for (const [name] of ignored) {
     url.searchParams.delete(name);
-    // This one has its own warning.
-    if (name === 'keyPrefix') continue;
+    if (CHECKED_PARAMETERS.includes(name)) continue;
     const warning = `redis(): the URL parameter "${name}" is ignored. Remove it. Use rediss:// for TLS, and \`options\` for other settings.`;
     if (!warnings.includes(warning)) warnings.push(warning);
   }

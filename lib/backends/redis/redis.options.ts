@@ -23,9 +23,11 @@ import {
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { HOST } from '../../internal/server-url.js';
 import { type Credentials, credentialsFrom, type Login } from './credentials.js';
-import { DEFAULT_PREFIX, keyPrefixWarnings, localhostWarnings } from './misplaced-jobs.js';
+import { assertInEffect, assertKeyPrefix, SERVER_KEYS, type ServerKey } from './ignored-settings.js';
+import { DEFAULT_PREFIX } from './keyspace.js';
+import { localhostWarnings } from './missing-server.js';
 import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
-import { asksForTls, clusterWithTls, serverWithTls, tlsWarnings } from './tls.js';
+import { asksForTls, checkTls, clusterWithTls, serverWithTls } from './tls.js';
 
 /** Options of ioredis whose passwords may be functions. */
 type WithPassword<Options, Password> = {
@@ -57,8 +59,8 @@ export interface RedisOptions<Password extends PasswordFunction = never> extends
   /** `redis://[user:password@]host:port/database`, or `rediss://` for TLS. `valkey://` and `valkeys://` work too. */
   readonly url?: string;
   /**
-   * The hostname or IP address. Defaults to `localhost`. This option and the next four are ignored, with a warning, if
-   * `url`, `cluster`, `client` or `options` names the server.
+   * The hostname or IP address. Defaults to `localhost`. If `url`, `cluster`, `client` or `options` names the
+   * server, this option and the next four must agree with it.
    */
   readonly host?: string | undefined;
   /** Defaults to 6379. */
@@ -175,17 +177,17 @@ const OPTIONS = backendOptions({
 } satisfies OwnEntriesOf<RedisOptions>);
 
 type Parsed = v.InferOutput<typeof OPTIONS>;
-type ServerKey = keyof typeof SERVER;
-const SERVER_KEYS = Object.keys(SERVER) as ServerKey[];
 const SOURCES = ['url', 'cluster', 'client'] as const;
 
-/** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
+/** Throws `QueueConfigurationException` for an invalid option, and for one that would be ignored. */
 export function redisSettings(given: GivenOptions, impatience: Impatience = {}) {
   const warnings: string[] = [];
   // Each key is read from the object itself, which may be a configuration class with getters.
   const keys = [...Object.keys(given), ...Object.keys(OPTIONS.entries)];
   const input = Object.fromEntries(keys.map((key) => [key, Reflect.get(given, key)]));
-  for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
+  const overridden = SERVER_KEYS.filter((key) => isOverridden(given, key));
+  for (const key of SERVER_KEYS)
+    if (overridden.includes(key) || (input[key] ?? '') === '') input[key] = undefined;
   const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
   const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, idlePollSeconds, limits } = parsed;
   const login = changingLogin(given, parsed);
@@ -197,11 +199,16 @@ export function redisSettings(given: GivenOptions, impatience: Impatience = {}) 
   const urls = [parsed.url, ...(parsed.cluster?.nodes ?? [])].filter((url) => typeof url === 'string');
   assertDatabases(clients, parsed.url);
   if (parsed.client === undefined) assertHosts(clients);
-  warnings.push(
-    ...keyPrefixWarnings(clients, urls, prefix),
-    ...localhostWarnings(given),
-    ...tlsWarnings(clients[0], parsed.url),
-  );
+  const parameters = urls.map((url) => Object.fromEntries(new URL(url).searchParams));
+  for (const { keyPrefix } of [...clients, ...parameters]) assertKeyPrefix(keyPrefix, prefix);
+  for (const each of parameters) assertInEffect('the URL parameter', each, source);
+  assertInEffect('the option', Object.fromEntries(overridden.map((key) => [key, given[key]])), source);
+  if (parsed.url !== undefined && parsed.options !== undefined) {
+    // Credentials that can change replace those of the URL.
+    const { host, port, db, username, password } = parsed.options;
+    assertInEffect('the ioredis option', { host, port, db, ...(!login && { username, password }) }, source);
+  }
+  warnings.push(...localhostWarnings(given), ...checkTls(clients[0], parsed.url));
   return {
     source,
     isCluster: source.kind === 'cluster' || (source.kind === 'client' && source.client.isCluster),
@@ -256,19 +263,15 @@ function tlsOptionsOf(clients: readonly ClientOptions[], urls: readonly string[]
   return given.length === 0 ? [urls.some(asksForTls)] : given;
 }
 
-/** Every other way to name a server takes precedence, so that a program which uses both keeps its jobs. */
-function isUsed(given: GivenOptions, key: ServerKey, warnings: string[]): boolean {
-  // An environment variable that is not set becomes one of these.
-  if ((given[key] ?? '') === '') return false;
-  if (appliesToAnyServer(given, key)) return true;
-  const rivals = ([key, 'host', 'path', 'sentinels', 'Connector'] as const)
-    .filter((name) => (given.options?.[name] ?? null) !== null)
-    .map((name) => `options.${name}`);
-  const rival = SOURCES.find((name) => given[name] !== undefined) ?? rivals[0];
-  if (rival === undefined && !Number.isNaN(given[key])) return true;
-  const reason = rival === undefined ? 'it is NaN' : `"${rival}" is set. Set it there or remove it`;
-  warnings.push(`redis(): the option "${key}" is ignored, because ${reason}.`);
-  return false;
+/** Every other way to name a server takes precedence. */
+function isOverridden(given: GivenOptions, key: ServerKey): boolean {
+  if (appliesToAnyServer(given, key)) return false;
+  const inOptions = ([key, 'host', 'path', 'sentinels', 'Connector'] as const).map(
+    (name) => given.options?.[name],
+  );
+  return (
+    SOURCES.some((name) => given[name] !== undefined) || inOptions.some((value) => (value ?? null) !== null)
+  );
 }
 
 function appliesToAnyServer(given: GivenOptions, key: ServerKey): boolean {

@@ -12,6 +12,18 @@ export class NoResponse extends Error {
   }
 }
 
+/** The server rejected the SELECT of a new connection. */
+export class DatabaseNotSelected extends Error {
+  constructor(cause: unknown) {
+    super(`the server did not select database ${Number(Object(cause).command.args[0])}`, { cause });
+  }
+}
+
+/** Without a login, every command fails and says so itself. */
+export function isSelectRejected(error: unknown): boolean {
+  return isReply(error) && Object(error).command?.name === 'select' && replyCodeOf(error) !== 'NOAUTH';
+}
+
 /** Whether the error is a timeout of ours or of the network, or that of ioredis for a cluster's slot table. */
 export function isTimeout(error: unknown): boolean {
   return (
@@ -89,6 +101,13 @@ function noResponse({ sent, cause }: NoResponse, action: string): Error {
     return new OutcomeUnknown(
       `${action}: Redis did not respond (${codeOf(cause)}). The change may have been applied, so repeating a push can ` +
         'create a duplicate.',
+      { cause },
+    );
+  }
+  if (cause instanceof DatabaseNotSelected) {
+    return new ConnectionFailed(
+      `${action}: could not connect to Redis (${cause.message}). Nothing was sent. Choose a database that the server has ` +
+        'and the user may select, or use database 0 and set "prefix".',
       { cause },
     );
   }

@@ -46,16 +46,21 @@ function nodeWithTls(node: ClusterNode, tls: GivenTls): ClusterNode {
   return turnsTlsOff ? ({ ...node, tls } as ClusterNode) : node;
 }
 
-/** Warns about the settings of ioredis that turn off the TLS that another setting asks for. */
-export function tlsWarnings(options: ClientOptions = {}, url = 'redis://'): string[] {
+/** Rejects the settings of ioredis that turn off the TLS that another setting asks for. Returns a warning for a doubtful one. */
+export function checkTls(options: ClientOptions = {}, url = 'redis://'): string[] {
   const { tls, sentinels, enableTLSForSentinelMode } = options;
-  if (url.startsWith('rediss:') && tls !== undefined && !tls)
-    return ['redis(): options.tls turns TLS off, although the URL asks for it. Remove options.tls.'];
+  if (url.startsWith('rediss:') && tls !== undefined && !tls) {
+    throw new QueueConfigurationException(
+      'redis(): options.tls turns TLS off, although the URL asks for it. Remove options.tls, or use redis://.',
+    );
+  }
   if (!sentinels || Boolean(tls || asksForTls(url)) === Boolean(enableTLSForSentinelMode)) return [];
-  return [
+  const message =
     'redis(): the connection to the master is not encrypted, because only one of the ioredis options "tls" and ' +
-      '"enableTLSForSentinelMode" is on. Set both, or remove both.',
-  ];
+    '"enableTLSForSentinelMode" is on. Set both, or remove both.';
+  // A program may leave this switch on, and set `tls` only in production.
+  if (enableTLSForSentinelMode) return [message];
+  throw new QueueConfigurationException(message);
 }
 
 /** In ioredis, a string is the name of a TLS profile. */

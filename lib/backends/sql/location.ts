@@ -5,22 +5,23 @@ import { within } from '../../internal/deadline.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first } from './dialects/statement.js';
 import { isPgPool, mysqlPoolOf } from './executor/connectors.js';
-import { clientLibraryOf, hasMethod, type MikroOrmLike } from './executor/mikro-orm.js';
+import { clientLibraryOf, hasMethod } from './executor/mikro-orm.js';
 import type { SqlSession } from './executor/sql-executor.js';
 import type { SqlClient } from './sql-client.js';
-import type { SqlSettings } from './sql.options.js';
+import type { SqlSettings, SqlSource } from './sql.options.js';
 
 /** A command that meets a silent server must not wait for its whole timeout twice. */
 const SCHEMA_WAIT_MS = 3_000;
 /** Every version of the tables has this one, and its name is rare in an application. */
 const MARKER_TABLE = 'paused_queues';
 
-/** The settings of a driver, as far as they name a database. */
-interface Address {
+interface DriverSettings {
   readonly host?: unknown;
   readonly port?: unknown;
   readonly socketPath?: unknown;
   readonly database?: unknown;
+  readonly password?: unknown;
+  readonly ssl?: boolean | object | undefined;
 }
 
 /** Asks the server for the schema, because a URL parameter or the user's search path may decide it. */
@@ -58,39 +59,50 @@ export async function schemaInUse(
   return row?.['schema_name']?.toString();
 }
 
-export function serverOf(source: SqlSettings['source']): Location {
+export function serverOf(source: SqlSource): Location {
   switch (source.kind) {
     case 'file':
       return sqliteFile(source.file);
     case 'server':
       return source.server.driver === 'postgresql' ? postgresql(source.server) : mysql(source.server);
     case 'pool':
-      // A client of pg parses the pool's connection string, and does not connect by itself.
-      if (isPgPool(source.pool)) return postgresql(new source.pool.Client(source.pool.options) as Address);
-      return mysql(mysqlPoolOf(source.pool)?.config.connectionConfig ?? {});
+      return (isPgPool(source.pool) ? postgresql : mysql)(driverSettingsOf(source) ?? {});
     case 'orm':
-      return serverOfOrm(source.orm);
+      return serverOfOrm(source);
     case 'context':
       return { server: "the application's MikroORM" };
   }
 }
 
-function serverOfOrm(orm: MikroOrmLike): Location {
-  const connection = orm.em.getConnection();
-  const library = clientLibraryOf(connection);
-  if (library === 'sqlite') return sqliteFile(String(orm.config?.get('dbName')));
-  if (library === null || !hasMethod(connection, 'getConnectionOptions')) return { server: 'MikroORM' };
-  const address = connection.getConnectionOptions() as Address;
-  return library === 'pg' ? postgresql(address) : mysql(address);
+function serverOfOrm(source: SqlSource & { kind: 'orm' }): Location {
+  const library = clientLibraryOf(source.orm.em.getConnection());
+  if (library === 'sqlite') return sqliteFile(String(source.orm.config?.get('dbName')));
+  const settings = driverSettingsOf(source);
+  if (library === null || settings === undefined) return { server: 'MikroORM' };
+  return library === 'pg' ? postgresql(settings) : mysql(settings);
 }
 
-function postgresql({ host, port, database }: Address): Location {
+/** Returns the settings of the application's own pool or MikroORM, if they can be read. */
+export function driverSettingsOf(source: SqlSource): DriverSettings | undefined {
+  if (source.kind === 'orm') {
+    const connection = source.orm.em.getConnection();
+    return hasMethod(connection, 'getConnectionOptions')
+      ? (connection.getConnectionOptions() as DriverSettings)
+      : undefined;
+  }
+  if (source.kind !== 'pool') return undefined;
+  // A client of pg parses the pool's connection string, and does not connect by itself.
+  if (isPgPool(source.pool)) return new source.pool.Client(source.pool.options) as DriverSettings;
+  return mysqlPoolOf(source.pool)?.config.connectionConfig;
+}
+
+function postgresql({ host, port, database }: DriverSettings): Location {
   const { PGHOST, PGPORT } = process.env;
   const address = hostWithPort(String(host || PGHOST || 'localhost'), String(port || PGPORT || 5432));
   return { server: `PostgreSQL at ${address}`, database: database?.toString() };
 }
 
-function mysql({ host, port, socketPath, database }: Address): Location {
+function mysql({ host, port, socketPath, database }: DriverSettings): Location {
   const address = socketPath || hostWithPort(String(host || 'localhost'), String(port || 3306));
   return { server: `MySQL or MariaDB at ${String(address)}`, database: database?.toString() };
 }

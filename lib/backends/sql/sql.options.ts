@@ -22,9 +22,16 @@ import {
 } from '../../internal/options.js';
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { HOST } from '../../internal/server-url.js';
-import { readServerUrl, readUrl, type Server, type UrlContext } from './database-url.js';
+import {
+  assertNotWeakerThanPgSslMode,
+  readServerUrl,
+  readUrl,
+  type Server,
+  type UrlContext,
+} from './database-url.js';
 import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
+import { assertInEffect } from './ignored-settings.js';
 import { DEFAULT_TABLE_PREFIX } from './tables.js';
 
 /**
@@ -88,7 +95,7 @@ export interface SqlOptions<Password extends PasswordFunction = never> extends F
    * another machine gets `sslmode=prefer`.
    */
   readonly ssl?: boolean | object;
-  /** A function that is called for each new connection to `url` or `connection`. A string is ignored with a warning. */
+  /** A function that is called for each new connection to `url` or `connection`. A string must equal the password in effect. */
   readonly password?: PasswordFunction | string | undefined;
   /** A pool of pg or mysql2. The queue copies its settings and opens its own connections. */
   readonly pool?: SqlPoolLike;
@@ -221,7 +228,7 @@ export const SQL_OPTIONS = backendOptions({
 type Parsed = v.InferOutput<typeof SQL_OPTIONS>;
 
 /** Where the database is. */
-type SqlSource =
+export type SqlSource =
   | { readonly kind: 'context'; readonly contextName: string | undefined }
   | { readonly kind: 'orm'; readonly orm: MikroOrmLike }
   | { readonly kind: 'pool'; readonly pool: SqlPoolLike }
@@ -241,6 +248,7 @@ export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql(
   }
   const warnings: string[] = [];
   const source = sourceOf(parsed, owner, (warning) => warnings.push(warning));
+  assertInEffect(owner, parsed, source);
   if (parsed.synchronous && source.kind !== 'file') {
     fail(
       `${owner}: the option "synchronous" applies only to a SQLite file that the queue opens itself. Remove it. On ` +
@@ -286,26 +294,13 @@ function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): Sql
   const ssl = sslOf(options, label);
   const context = { owner: label, ssl, hasSchema: options.schema !== undefined, warn };
   const target = url === undefined ? connection && targetOf(connection, context) : readUrl(url, context);
-  const isServer = target !== undefined && target.driver !== 'sqlite';
-  if (options.ssl !== undefined && !(isServer && ssl === options.ssl)) {
-    const advice = isServer
-      ? 'Set only "connection.ssl"'
-      : 'It applies only to the "url" or "connection" of a server';
-    warn(`${owner}: the option "ssl" is ignored. ${advice}.`);
-  }
-  // Earlier versions ignored this option, so a string must not change a login that works.
-  const password = isServer && v.is(PASSWORD_FUNCTION, options.password) ? options.password : undefined;
-  if (options.password !== password) {
-    warn(
-      `${owner}: the option "password" is ignored. It must be a function, alongside the "url" or "connection" of a ` +
-        'server. Put a fixed password in the URL or in "connection.password".',
-    );
-  }
   if (pool !== undefined) return { kind: 'pool', pool };
   if (orm !== undefined) return { kind: 'orm', orm };
   if (target === undefined) return { kind: 'context', contextName };
   if (target.driver === 'sqlite') return { kind: 'file', file: target.file };
-  if (target.database) return { kind: 'server', server: { ...target, ...(password && { password }) } };
+  if (ssl === undefined) assertNotWeakerThanPgSslMode(label, target);
+  const password = v.is(PASSWORD_FUNCTION, options.password) && { password: options.password };
+  if (target.database) return { kind: 'server', server: { ...target, ...password } };
   const fix = url === undefined ? 'Set connection.database, or end the URL with it' : 'End the url with it';
   return fail(`${owner}: the database name is missing. ${fix}, as in postgresql://host/shop.`);
 }

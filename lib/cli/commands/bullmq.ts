@@ -99,9 +99,8 @@ async function openRedis(flag: string, server: string, context: CommandContext):
     const settings = redisSettings({
       url: checkOption({ ...SERVER, schema: REDIS_URL }, `--${flag}`, server),
     });
-    const warn = (text: string): void => context.terminal.note(`warning: ${text}`);
-    for (const warning of settings.warnings) warn(warning);
-    return new RedisConnection(settings, undefined, warn);
+    for (const warning of settings.warnings) context.terminal.note(`warning: ${warning}`);
+    return new RedisConnection(settings);
   }
   const { backend } = (await context.connections.openJobs(server)).connection;
   if ('redisConnection' in backend) return (backend as RedisBackend).redisConnection();

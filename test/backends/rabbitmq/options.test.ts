@@ -18,6 +18,7 @@ const refused: readonly [why: string, options: { readonly [option: string]: unkn
   ['a URL that is not a string', { url: 7 }, /\burl\b/],
   ['TLS options that are not an object', { tls: 'yes' }, /\btls\b/],
   ['TLS options with an unencrypted URL', { url: 'amqp://a', tls: { key: 'hunter2' } }, /tls.*amqps/],
+  ['empty TLS options with an unencrypted URL', { url: 'amqp://a', tls: {} }, /tls.*amqps/],
   ['a connect timeout of 0', { connectTimeoutMs: 0 }, /\bconnectTimeoutMs\b/],
   ['a timeout that is too long for a timer', { confirmTimeoutMs: 3e9 }, /\bconfirmTimeoutMs\b/],
   ['a heartbeat of 0', { heartbeatSeconds: 0 }, /heartbeatSeconds.*65,?535/],

@@ -11,7 +11,7 @@ type TheirOptions = ClientOptions & { readonly replyMapping?: 'legacy' | 'resp3'
 /** Options of an application's client that must not apply to the queue's commands. */
 const theirOptions: readonly [what: string, options: TheirOptions][] = [
   ['the options of ioredis', {}],
-  ['a prefix of its keys', { keyPrefix: 'theirs:' }],
+  ['a prefix of its keys', { keyPrefix: 'kinetis:' }],
   ['commands that are gathered', { enableAutoPipelining: true }],
   ['commands that fail while there is no connection', { enableOfflineQueue: false }],
   ['commands that are sent again for ever', { maxRetriesPerRequest: null, reconnectOnError: () => 2 }],
@@ -77,12 +77,12 @@ describe.runIf(isTested('redis-cluster'))('a cluster client of the application',
   it('supplies the settings, whatever its other options, and is not closed', async () => {
     const cluster = await privateCluster();
     const theirs = new Cluster([...cluster.nodes], {
-      keyPrefix: 'theirs:',
+      keyPrefix: 'test:',
       enableAutoPipelining: true,
       enableOfflineQueue: true,
       scaleReads: 'slave',
       retryDelayOnFailover: 100,
-      redisOptions: { maxRetriesPerRequest: null, keyPrefix: 'theirs:' },
+      redisOptions: { maxRetriesPerRequest: null, keyPrefix: 'test:' },
     });
     onTestFinished(() => theirs.disconnect());
     const backend = await openRedis({ client: theirs, prefix: 'kinetis_test' });

@@ -1,13 +1,12 @@
 import { Cluster, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { redisSettings } from '../../../lib/backends/redis/redis.options.js';
-import { QueueConfigurationException } from '../../../lib/contract/index.js';
+import { ConnectionFailed, QueueConfigurationException } from '../../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { expectLazyConnection, expectNeedsPackage } from '../../support/backends/factory.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 import { newJob } from '../../support/backends/jobs.js';
 import { clientOf, privateRedis } from '../../support/redis/queue.js';
-import { redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
 const INVALID: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
@@ -71,33 +70,62 @@ async function openWith(options: object) {
 }
 
 describe.runIf(isTested('memory'))('an option of redis() that has no effect', () => {
+  const url = 'redis://app:p%40ss@127.0.0.1:7000/2';
+  const client = new Redis(url, { lazyConnect: true });
+  const sentinel = { sentinels: [{ host: '127.0.0.1' }], name: 'a' };
+  const ways = Object.entries<(settings: object) => object>({
+    'a URL': (settings) => ({ url, ...settings }),
+    'a URL, in options': (options) => ({ url, options }),
+    'a URL, as its parameter': (settings) => ({ url: `${url}?${new URLSearchParams({ ...settings })}` }),
+    'a client': (settings) => ({ client, ...settings }),
+    options: (settings) => ({ options: client.options, ...settings }),
+    'a cluster': (settings) => ({ cluster: { nodes: [url] }, ...settings }),
+    'a cluster client': (settings) => ({ client: new Cluster([url], { lazyConnect: true }), ...settings }),
+  });
+
+  it.each(ways)('is rejected if it conflicts with %s, and accepted if it agrees', async (_way, beside) => {
+    const conflicts = { host: 'staging', port: 6379, db: 0, username: 'hunter2', password: 'hunter2' };
+    for (const [key, value] of Object.entries(conflicts)) {
+      const call = (): unknown => redis(beside({ [key]: value }));
+      expect(call).toThrow(QueueConfigurationException);
+      expect(call).toThrow(`"${key}"`);
+      expect(call).not.toThrow('hunter2');
+    }
+    const equal = { host: 'localhost', port: '7000', db: 2, username: 'app', password: 'p@ss' };
+    expect((await openWith(beside(equal))).warnings).toEqual([]);
+  });
+
+  it.each<[object, RegExp]>([
+    [{ url: 'redis://127.0.0.1', db: 2 }, /"db"/],
+    [{ url: 'redis://127.0.0.1', password: 'hunter2' }, /"password"/],
+    [{ url: 'redis://:a@127.0.0.1', options: { username: 'app' } }, /"username"/],
+    [{ cluster: { nodes: ['redis://127.0.0.1?db=1'] } }, /"db"/],
+    [{ port: Number.NaN }, /\bport\b/],
+    [{ url: 'rediss://127.0.0.1', tls: false }, /"tls"/],
+    [{ url: 'rediss://127.0.0.1', options: { tls: null } }, /options\.tls/],
+    [{ url: 'redis://127.0.0.1?tls=false' }, /"tls"/],
+    [{ client, tls: true }, /"tls"/],
+    [{ options: { ...sentinel, tls: {}, enableTLSForSentinelMode: false } }, /"tls"/],
+  ])('is rejected in case %#', (options, names) => {
+    expect(() => redis(options)).toThrow(QueueConfigurationException);
+    expect(() => redis(options)).toThrow(names);
+  });
+
   it.each([
-    [{ keyPrefix: 'app' }, /"keyPrefix".*"prefix"/],
-    [{ failedJobs: { maxAge: 1 } }, /"failedJobs.maxAgeSeconds"/],
-    [{ url: 'redis://127.0.0.1', db: 2 }, /"db".*"url"/],
-    [{ cluster: { nodes: [{}] }, password: 'hunter2' }, /"password".*"cluster"/],
-    [{ options: { host: '127.0.0.1' }, port: 'anything' }, /"port".*"options.host"/],
-    [{ port: Number.NaN }, /"port"/],
-    [{ url: 'rediss://127.0.0.1', tls: false }, /"tls".*"url"/],
-    [
-      {
-        options: { sentinels: [{ host: '127.0.0.1' }], name: 'a', tls: {}, enableTLSForSentinelMode: false },
-      },
-      /"tls"/,
-    ],
-  ])('is named in a warning: %j', async (options, names) => {
-    const { warnings } = await openWith(options);
-    expect(warnings).toEqual([expect.stringMatching(names)]);
-    expect(warnings[0]).not.toContain('hunter2');
+    { url: 'redis://127.0.0.1', port: 6379, db: 0, username: 'default', tls: false },
+    { url: 'redis://127.0.0.1', options: { port: 7000, db: 2, password: 'a' } },
+    { url, options: { password: () => 'token' } },
+    { url, port: Number.NaN },
+    { client: new Redis('rediss://127.0.0.1', { lazyConnect: true }), tls: true },
+    { options: { ...sentinel, password: 'a' }, host: '127.0.0.1', password: 'a' },
+  ])('is accepted in case %#', async (options) => {
+    expect((await openWith(options)).warnings).toEqual([]);
   });
 
   it.each([
     [{ url: 'redis://127.0.0.1?ssl=true&ssl_cert_reqs=hunter2' }, ['ssl', 'ssl_cert_reqs']],
-    [{ url: 'redis://127.0.0.1?keyPrefix=a&maxRetriesPerRequest=3' }, ['maxRetriesPerRequest', 'keyPrefix']],
-    [{ url: 'redis://:a@127.0.0.1/1?db=2&password=hunter2' }, ['db', 'password']],
-    [{ url: 'redis://127.0.0.1?tls=false' }, ['tls']],
+    [{ url: 'redis://127.0.0.1?maxRetriesPerRequest=3' }, ['maxRetriesPerRequest']],
     [{ url: 'redis://127.0.0.1?db=2&family=0&password=hunter2&connectionName=a' }, []],
-    [{ cluster: { nodes: ['redis://127.0.0.1:1?db=1', 'redis://127.0.0.1:2?db=1&family=4'] } }, ['db']],
   ])('is named in a warning if it is a URL parameter: %j', async (options, names) => {
     const { warnings } = await openWith(options);
     expect(warnings).toEqual(names.map((name) => expect.stringContaining(`"${name}"`)));
@@ -132,10 +160,9 @@ describe.runIf(isTested('memory'))('the keyPrefix of ioredis', () => {
     'a cluster client': () => ({ client: new Cluster([node], { redisOptions: { keyPrefix }, ...lazy }) }),
   });
 
-  it.each(ways)('in %s is named in a warning until the prefix contains it', async (_way, options) => {
-    const named = [expect.stringMatching(/"keyPrefix".*"prefix"/)];
-    expect((await openWith(options())).warnings).toEqual(named);
-    expect((await openWith({ ...options(), prefix: 'shop' })).warnings).toEqual(named);
+  it.each(ways)('in %s is rejected unless the prefix contains it', async (_way, options) => {
+    expect(() => redis(options())).toThrow(QueueConfigurationException);
+    expect(() => redis({ ...options(), prefix: 'shop' })).toThrow('"keyPrefix"');
     expect((await openWith({ ...options(), prefix: 'staging:shop' })).warnings).toEqual([]);
   });
 });
@@ -193,26 +220,15 @@ describe.runIf(isTested('redis'))('the keys that BullMQ users write', () => {
     expect(await clientOf(server).client('LIST')).toMatch(/db=3 /);
     expect(redisSettings({ url }).source).toMatchObject({ url: `redis://127.0.0.1:${server.port}?db=3` });
   });
-
-  it('do not move the jobs of a program that also has a URL', async () => {
-    const server = await privateRedis();
-    const { backend } = await openWith({ url: server.url, db: 3 });
-    await backend.store([newJob()]);
-    expect(await clientOf(server).dbsize()).toBeGreaterThan(0);
-  });
 });
 
-it.runIf(isTested('redis'))(
-  'warns once if the server lacks the database, because ioredis then uses 0',
-  async () => {
-    const warnings: string[] = [];
-    const url = Object.assign(redisTestUrl(), { pathname: '/99999' }).href;
-    const backend = await redis({ url: ` ${url}\n` })({
-      ...testBackendContext(),
-      warn: (text) => void warnings.push(text),
-    });
-    onTestFinished(() => backend.close());
-    await backend.count('mail');
-    expect(warnings).toEqual([expect.stringContaining('99999')]);
-  },
-);
+it.runIf(isTested('redis'))('stores no job in database 0 if the server lacks the chosen one', async () => {
+  const server = await privateRedis();
+  const { backend } = await openWith({ url: `redis://127.0.0.1:${server.port}/99999` });
+  const failure = { code: new ConnectionFailed('').code, message: expect.stringContaining('99999') };
+  await expect(backend.count('mail')).rejects.toMatchObject(failure);
+  expect(await backend.store([newJob()]).catch((error: unknown) => [{ error }])).toMatchObject([
+    { error: failure },
+  ]);
+  expect(await clientOf(server).dbsize()).toBe(0);
+});

@@ -1,6 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import pg from 'pg';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { sqlSettings } from '../../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
@@ -203,16 +204,55 @@ describe('PGSSLMODE=verify-full', () => {
   beforeEach(() => void vi.stubEnv('PGSSLMODE', 'verify-full'));
   afterEach(() => void vi.unstubAllEnvs());
 
-  it.each(['disable', 'allow', 'prefer'])('is not weakened by sslmode=%s in connection.url', (mode) => {
+  it.each(['disable', 'allow', 'prefer', 'require'])('rejects a URL with sslmode=%s', (mode) => {
     const url = `postgresql://h/d?sslmode=${mode}`;
-    const { tls, warnings } = serverOf({ connection: { driver: 'postgresql', url } });
-    expect(tls).toEqual([undefined]);
-    expect(warnings).toEqual([expect.stringContaining('PGSSLMODE')]);
+    expect(() => sql({ url })).toThrow(QueueConfigurationException);
+    expect(() => sql({ connection: { driver: 'postgresql', url } })).toThrow('PGSSLMODE');
   });
 
-  it('yields to the url option, as in libpq, and does not concern MySQL', () => {
-    expect(serverOf({ url: 'postgresql://h/d?sslmode=disable' }).tls).toEqual([false]);
-    const connection = { driver: 'mysql', url: 'mysql://h/d?sslmode=disable' } as const;
-    expect(serverOf({ connection }).tls).toEqual([false]);
+  it('accepts the same mode or none, yields to the ssl option, and does not concern MySQL', () => {
+    expect(serverOf({ url: 'postgresql://h/d?sslmode=verify-full' }).tls).toEqual([VERIFIED]);
+    expect(serverOf({ url: 'postgresql://h/d' }).tls).toEqual([undefined]);
+    expect(serverOf({ url: 'postgresql://h/d?sslmode=disable', ssl: false }).tls).toEqual([false]);
+    expect(serverOf({ url: 'mysql://h/d?sslmode=disable' }).tls).toEqual([false]);
+  });
+});
+
+describe('a password or an ssl option that has no effect', () => {
+  const url = 'postgres://u:secret@h/d';
+  const viaUrl = (mode: string) => ({ driver: 'postgresql', url: `${url}?sslmode=${mode}` }) as const;
+  const pool = new pg.Pool({ connectionString: url });
+
+  it.each<[SqlOptions, string]>([
+    [{ url, password: 'other secret' }, 'password'],
+    [{ url: 'mysql://u@h/d', password: 'secret' }, 'password'],
+    [{ pool, password: 'other secret' }, 'password'],
+    [{ pool, password: () => 'secret' }, 'password'],
+    [{ password: 'secret' }, 'password'],
+    [{ url: `${url}?sslmode=require`, ssl: false }, 'ssl'],
+    [{ connection: viaUrl('require'), ssl: false }, 'ssl'],
+    [{ connection: viaUrl('require'), ssl: true }, 'ssl'],
+    [{ connection: viaUrl('verify-full'), ssl: UNVERIFIED }, 'ssl'],
+    [{ connection: { ...viaUrl('require'), ssl: { ca: 'a' } }, ssl: { ca: 'b' } }, 'ssl'],
+    [{ pool, ssl: true }, 'ssl'],
+    [{ url: 'sqlite:queue.db', ssl: true }, 'ssl'],
+    [{ ssl: true }, 'ssl'],
+  ])('is rejected in case %#', (options, name) => {
+    expect(() => sql(options)).toThrow(QueueConfigurationException);
+    expect(() => sql(options)).toThrow(`"${name}"`);
+    expect(() => sql(options)).not.toThrow('secret');
+  });
+
+  it.each<SqlOptions>([
+    { url, password: 'secret' },
+    { url, password: '' },
+    { pool, password: 'secret', ssl: false },
+    { pool: new pg.Pool({ ssl: { ca: 'a' } }), ssl: true },
+    { url: `${url}?sslmode=disable`, ssl: false },
+    { connection: viaUrl('require'), ssl: UNVERIFIED },
+    { connection: viaUrl('verify-full'), ssl: true },
+    { url: 'sqlite:queue.db', ssl: false },
+  ])('is accepted if it agrees, in case %#', (options) => {
+    expect(sqlSettings(options).warnings).toEqual([]);
   });
 });
