@@ -1,8 +1,8 @@
 // Decides where the connections of a command come from: flags, then package.json, then environment variables.
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { parse } from 'dotenv';
 import { QueueConfigurationException } from '../contract/index.js';
-import { type EnvFile, readEnvFile } from '../module/configuration/env-file.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import type { Given } from '../module/configuration/option.js';
 import { environmentNames } from '../module/environment-connections.js';
@@ -76,25 +76,29 @@ function ifPresent(envFile: NamedFile | undefined): NamedFile | undefined {
   return envFile !== undefined && existsSync(envFile.path) ? envFile : undefined;
 }
 
+/** It uses the parser of @nestjs/config, so that a command and the application get the same values. */
 function loadEnvFile(file: NamedFile, env: Surroundings['env'], warn: (message: string) => void): void {
-  let content: EnvFile;
+  let content: Buffer;
   try {
-    content = readEnvFile(file.path);
+    content = readFileSync(file.path);
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     throw new QueueConfigurationException(`${file.label} could not be read (${code}). Check the path.`, {
       cause,
     });
   }
-  addVariables(env, content.variables, (name, problem) => warn(`${name} in ${file.name} ${problem}`));
-  for (const line of content.invalidLines)
-    warn(`Line ${line} of ${file.name} is ignored. Write it as NAME=value.`);
+  if (content.includes(0)) {
+    throw new QueueConfigurationException(
+      `${file.label} is saved as UTF-16, or has lines that PowerShell appended in it. Save it as UTF-8.`,
+    );
+  }
+  addVariables(env, parse(content), (name, problem) => warn(`${name} in ${file.name} ${problem}`));
 }
 
 /** A variable that is already set wins, as in Node. If it is one of the queue's, the command may reach another server. */
 function addVariables(
   env: Surroundings['env'],
-  variables: EnvFile['variables'],
+  variables: Readonly<Record<string, string>>,
   warn: (name: string, problem: string) => void,
 ): void {
   for (const [name, value] of Object.entries(variables)) env[name] ??= value;

@@ -100,8 +100,8 @@ function allowedStatically(entry, required, optional) {
   // An application imports it before the instrumentation has patched Nest.
   if (entry === 'opentelemetry') return ['valibot', 'semver', '@opentelemetry/api'];
   if (entry === 'cli/bin') return required;
-  // string-width is only an ES module, which Jest would have to transform.
-  const loadable = required.filter((name) => name !== 'string-width');
+  // string-width is only an ES module, which Jest would have to transform. Only the CLI needs dotenv.
+  const loadable = required.filter((name) => name !== 'string-width' && name !== 'dotenv');
   return ['health', 'bull-board', 'event-emitter'].includes(entry) ? [...loadable, ...optional] : loadable;
 }
 

@@ -1,6 +1,4 @@
-import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { readEnvFile } from '../../lib/module/configuration/env-file.js';
 import { mentions } from '../support/mentions.js';
 import { newJob } from '../support/backends/jobs.js';
 import { commandLine } from './support/command-line.js';
@@ -8,54 +6,28 @@ import { folderWith } from './support/config-file.js';
 import { kinetisQueue } from './support/kinetis-queue.js';
 import { sqliteStore } from './support/sqlite-store.js';
 
-const PLAIN = 'A=1\nB=zwö\n';
 const utf16 = (text: string) => Buffer.from(text, 'utf16le');
-const read = async (content: string | Buffer) =>
-  readEnvFile(join(await folderWith({ '.env': content }), '.env'));
 
-describe('an env file', () => {
-  test.each<[string, string | Buffer]>([
-    ['a byte order mark', `\uFEFF${PLAIN}`],
-    ['a byte order mark before a comment', `\uFEFF# queue\n${PLAIN}`],
-    ['blank lines and lines of spaces', '\nA=1\n   \n\t\n\u00A0\nB=zwö'],
-    ['CRLF', 'A=1\r\n \r\nB=zwö\r\n'],
-    ['CR', 'A=1\rB=zwö\r'],
-    ['quotes', `A="1"\nB='zwö'`],
-    ['export', 'export A=1\n  export \tB=zwö'],
-    ['spaces around names and values', '  A = 1 \nB\t=\t"zwö" '],
-    ['comments', 'A=1 # one\n  # B="no\n#A=2\nB="zwö" # two'],
-    ['a variable that is set again', 'A=0\n \nA=1\nB=zwö'],
-    ['UTF-16, as PowerShell writes it', utf16('\uFEFFA=1\r\nB=zwö\r\n')],
-    ['big-endian UTF-16', utf16(`\uFEFF${PLAIN}`).swap16()],
-    ['a line that PowerShell appended', Buffer.concat([Buffer.from('B=zwö\n'), utf16('A=1\r\n')])],
-  ])('may have %s', async (_, content) => {
-    expect(await read(content)).toEqual({ variables: { A: '1', B: 'zwö' }, invalidLines: [] });
+async function statsWith(content: string | Buffer) {
+  const env = { ...(await sqliteStore()).env, QUEUE_CONNECTION: undefined };
+  return commandLine(['stats', '--env-file=.env'], { env, folder: await folderWith({ '.env': content }) });
+}
+
+describe('--env-file', () => {
+  test.each([
+    '\uFEFFQUEUE_CONNECTION=sql\r\n \r\nA=1\r\n',
+    'A=1\rQUEUE_CONNECTION=sql\r',
+    '  # A="no\nexport QUEUE_CONNECTION = "sql" # or redis',
+    'QUEUE_CONNECTION: sql',
+  ])('reads %j as @nestjs/config does', async (content) => {
+    expect(await statsWith(content)).toMatchObject({ code: 0, err: '' });
   });
 
   test.each([
-    ['"p#w=d"', 'p#w=d'],
-    ['p#w', 'p'],
-    ['a=b?c=d', 'a=b?c=d'],
-    ['"a\\nb"', 'a\nb'],
-    ["'C:\\new'", 'C:\\new'],
-    ['`a"b`', 'a"b'],
-    ['"a\n \nC=b"', 'a\n \nC=b'],
-    ['"open', '"open'],
-    ['${B}', '${B}'],
-    ['', ''],
-  ])('gives A=%j the value that Node gives it', async (text, value) => {
-    expect((await read(`A=${text}\nB=2`)).variables).toEqual({ A: value, B: '2' });
-  });
-});
-
-describe('--env-file', () => {
-  test('warns about a line that is no assignment, without showing it', async () => {
-    const { env } = await sqliteStore();
-    const folder = await folderWith({ '.env': '\nA="1\n"\nDB_PASSWORD: hunter2\n' });
-    const { code, err } = await commandLine(['stats', '--env-file=.env'], { env, folder });
-    expect(code).toBe(0);
-    expect(err).toMatch(mentions('warning', '.env', 4));
-    expect(err).not.toContain('hunter2');
+    ['as PowerShell writes it', utf16('\uFEFFQUEUE_CONNECTION=sql\r\n')],
+    ['in an appended line', Buffer.concat([Buffer.from('QUEUE_CONNECTION=sql\n'), utf16('A=1\r\n')])],
+  ])('rejects UTF-16 %s, which the application cannot read either', async (_, content) => {
+    expect(await statsWith(content)).toMatchObject({ code: 64, err: expect.stringContaining('UTF-8') });
   });
 
   test('warns of a variable that the environment overrides or that is not expanded, without its value', async () => {
@@ -76,25 +48,21 @@ describe('--env-file', () => {
     expect(err).toContain("migrate --env-file='a b.env'");
   });
 
-  test(
-    'reaches the --config file of the built command, from a UTF-16 file',
-    { tags: ['release'] },
-    async () => {
-      const { env, backend } = await sqliteStore();
-      await backend.store([newJob({ queue: 'invoices' })]);
-      const folder = await folderWith({
-        '.env': utf16(`\uFEFF  \r\nQUEUE_FILE=${env['DB_DATABASE']}\r\n`),
-        'config.mjs': `
+  test('reaches the --config file of the built command', { tags: ['release'] }, async () => {
+    const { env, backend } = await sqliteStore();
+    await backend.store([newJob({ queue: 'invoices' })]);
+    const folder = await folderWith({
+      '.env': `\uFEFF  \r\nQUEUE_FILE=${env['DB_DATABASE']}\r\n`,
+      'config.mjs': `
         import { sql } from ${JSON.stringify(`${process.cwd()}/dist/lib/sql.js`)};
         export default { default: sql({ connection: { driver: 'sqlite', file: process.env.QUEUE_FILE } }) };`,
-      });
-      const { code, out, err } = await kinetisQueue(['stats', '--env-file', '.env', '--config=config.mjs'], {
-        folder,
-      });
-      expect({ code, err }).toEqual({ code: 0, err: '' });
-      expect(out).toContain('invoices');
-    },
-  );
+    });
+    const { code, out, err } = await kinetisQueue(['stats', '--env-file', '.env', '--config=config.mjs'], {
+      folder,
+    });
+    expect({ code, err }).toEqual({ code: 0, err: '' });
+    expect(out).toContain('invoices');
+  });
 });
 
 describe('a .env file that was not loaded', () => {
