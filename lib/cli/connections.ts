@@ -2,6 +2,7 @@ import { Queue } from '../api/index.js';
 import { type BackendContext, GIVEN_FEATURES, QueueConfigurationException } from '../contract/index.js';
 import { countInboxWithoutOption } from '../features/inbox/index.js';
 import { linkOutbox, type Outbox } from '../features/outbox/index.js';
+import { findIgnoredVariable } from '../module/configuration/ignored-variables.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
@@ -177,8 +178,18 @@ export class Connections {
   /** Says once where a connection keeps its data, before the command reads or changes any. */
   async #announce(connection: QueueConnection): Promise<void> {
     if (this.#used.has(connection)) return;
+    if (this.#options.config !== undefined) await this.#assertNoIgnoredVariable();
     this.#used.add(connection);
     this.#options.note(`Using "${connection.name}": ${await describeBackend(connection.backend)}`);
+  }
+
+  async #assertNoIgnoredVariable(): Promise<void> {
+    const find = () => findIgnoredVariable(this.#directory.all(), this.#options.environment);
+    if ((await find()) === null) return;
+    // The file may pass the variable to a connection that this command has not opened.
+    for (const name of this.names) await this.#create(name, this.#options.warn).catch(() => undefined);
+    const ignored = await find();
+    if (ignored !== null) throw ignored;
   }
 
   async #create(name: string, warn: Warn): Promise<QueueConnection> {

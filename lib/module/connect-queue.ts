@@ -7,6 +7,7 @@ import { FunctionHandlers, type RegisterHandler } from '../jobs/function-handler
 import { jobDefinition } from '../jobs/index.js';
 import { type CaptureMetadata, DEFAULT_CONNECTION, METADATA_SOURCE } from '../queue/index.js';
 import { jobsOn } from '../worker/index.js';
+import type { Environment } from './configuration/variables.js';
 import { assertConnectionNames } from './connections.js';
 import type { QueueConnections } from './queue-module-options.js';
 import { QueueRuntime } from './queue-runtime.js';
@@ -69,9 +70,18 @@ const OPTIONS = strictOptions({
  * @example const client = await connectQueue(redis({ url }));
  * @publicApi
  */
-export async function connectQueue(
+export function connectQueue(
   backend: BackendFactory | QueueConnections,
   options: ConnectQueueOptions = {},
+): Promise<QueueClient> {
+  return openQueueClient(backend, options, process.env);
+}
+
+/** The connections must agree with the variables of `environment`. */
+export async function openQueueClient(
+  backend: BackendFactory | QueueConnections,
+  options: ConnectQueueOptions,
+  environment: Environment,
 ): Promise<QueueClient> {
   const factories = typeof backend === 'function' ? { default: backend } : backend;
   parseOptions(`${CALL}: backend`, BACKENDS, factories, QueueConfigurationException);
@@ -82,7 +92,7 @@ export async function connectQueue(
   const logger = new NestWorkerLogger(loggerOf(options));
   const runtime = new StandaloneRuntime({ connections, captureMetadata, telemetry }, logger, logger);
   try {
-    await runtime.openConnections(factories);
+    await runtime.openConnections(factories, environment);
     await runtime.checkSchemaDiffs();
   } catch (error) {
     await runtime.closeConnections();

@@ -19,16 +19,16 @@ import {
   selectingVariables,
   SQL_OPTIONS,
 } from './configuration/database-variables.js';
-import { readEncryption } from './configuration/encryption-variable.js';
 import { nodeEnvFiles, peekAtDotEnv } from './configuration/env-file.js';
 import {
   findMisspelling,
+  rejectMisspeltKeys,
   inspectEnvironment,
   knownVariables,
   serverOptionsInUse,
   VARIABLE_OPTIONS,
 } from './configuration/inspect-environment.js';
-import type { Option } from './configuration/option.js';
+import { type Option, readOption } from './configuration/option.js';
 import { readRedis, REDIS_OPTIONS } from './configuration/redis-variables.js';
 import {
   type Environment,
@@ -198,7 +198,13 @@ export function readConnection(
   const prefix = readInherited(variables, CONNECTION_OPTIONS.prefix);
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
   const features = { ...readFeatures(variables), ...readEncryption(variables, reader.isCli) };
-  const inbox = readInbox(variables, backend, warn);
+  const inbox = variables.readAll({ inbox: CONNECTION_OPTIONS.inbox });
+  // With `--url`, the variable may describe another server.
+  if (inbox.inbox && backend !== 'sql' && server === undefined)
+    throw variables.error(
+      CONNECTION_OPTIONS.inbox,
+      `is true, but the backend is ${backend}. ${SQL_ONLY.inbox}`,
+    );
   const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
   // The connection's own URL keeps the variables that complete it, such as REDIS_DB.
   const ownUrl = variables.text(backend === 'sql' ? SQL_OPTIONS.url : REDIS_OPTIONS.url);
@@ -271,16 +277,15 @@ function readFeatures(variables: Variables): FeatureOptions {
   };
 }
 
-/** It only warns, because a released program may use this variable for something else, such as the name of a queue. */
-function readInbox(variables: Variables, backend: string, warn: Warn): { inbox?: boolean } {
-  const option = CONNECTION_OPTIONS.inbox;
-  const text = variables.text(option);
-  if (text === undefined) return {};
-  const inbox = option.parse(text);
-  if (typeof inbox !== 'boolean') warn(`${variables.name(option)} is ignored. Set it to true or false.`);
-  else if (backend === 'sql') return { inbox };
-  else if (inbox) warn(`${variables.name(option)} is ignored. ${SQL_ONLY.inbox}`);
-  return {};
+/** A named connection inherits the keys. An empty variable is an error, because a missing secret often expands to nothing. */
+function readEncryption({ environment, connection }: Variables, isCli: boolean): FeatureOptions {
+  const option = CONNECTION_OPTIONS.encryptionKeys;
+  const names = [variableOf(option, connection), variableOf(option)];
+  const name = names.find((each) => rawText(environment, each) !== undefined);
+  // The CLI stores no sensitive argument, so it accepts a similar variable, which the application may read in its code.
+  if (name === undefined && !isCli) rejectMisspeltKeys(environment, names);
+  const keys = name !== undefined && readOption(option, name, rawText(environment, name) ?? '');
+  return keys === false ? {} : { encryption: { keys } };
 }
 
 /** Reads a variable that a named connection inherits from the default one, unless it has its own. */

@@ -49,7 +49,6 @@ import {
   WorkerLog,
 } from '../worker/index.js';
 import { clsTransactions } from './cls-transactions.js';
-import { unusedKeysWarning } from './configuration/encryption-variable.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { assertConnectionNames, invalid, unknownConnection } from './connections.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
@@ -164,7 +163,10 @@ export class QueueApplication
   }
 
   override async openConnections(factories: unknown): Promise<ConnectionDirectory> {
-    const connections = await super.openConnections(factories);
+    const connections = await super.openConnections(
+      factories,
+      this.settings.fromEnvironment ? {} : process.env,
+    );
     // The hooks of other modules may run before `onModuleInit()`, and a test may never call it.
     void untilProvidersExist(this.#modules).then((exist) => exist && this.findTransactions());
     return connections;
@@ -282,10 +284,6 @@ export class QueueApplication
     const { used, warnings, ignored } = inspectEnvironment(process.env, names, hasMikroOrm);
     if (fromEnvironment) this.logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
     for (const warning of warnings) this.logger.warn(warning);
-    const stored = this.connections.all().filter(({ backend }) => backend.capabilities.durable);
-    const mayMissKeys = !fromEnvironment && stored.length > 0 && !stored.some(({ keyring }) => keyring.isOn);
-    const unusedKeys = mayMissKeys ? unusedKeysWarning(process.env) : null;
-    if (unusedKeys !== null) this.logger.warn(unusedKeys);
     if (ignored.length > 0)
       this.logger.debug(`Ignored variables that the platform sets: ${ignored.join(', ')}.`);
   }

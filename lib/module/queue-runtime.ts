@@ -25,6 +25,8 @@ import {
   VisibleTransactions,
 } from '../queue/index.js';
 import { InlineRunner, isIsolatedProcess, watchedQueues } from '../worker/index.js';
+import { findIgnoredVariable } from './configuration/ignored-variables.js';
+import type { Environment } from './configuration/variables.js';
 import { assertBackend, assertFactories, unknownConnection } from './connections.js';
 import { createConnection, linkConnections } from './features.js';
 import { mikroOrmTransactions, type TransactingManager } from './mikro-orm-transactions.js';
@@ -68,14 +70,16 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
   /** The libraries among the providers whose transactions a push can see. */
   protected abstract providedTransactions(): TransactionSource[];
 
-  /** Creates the backend of every connection. Each one connects on first use. */
-  async openConnections(factories: unknown): Promise<ConnectionDirectory> {
+  /** Creates the backend of every connection. Each one connects on first use. They must agree with the variables of `environment`. */
+  async openConnections(factories: unknown, environment: Environment): Promise<ConnectionDirectory> {
     assertFactories(this.settings.connections, factories);
     for (const [name, factory] of Object.entries(factories)) {
       const backend: unknown = await factory(this.backendContext(name));
       assertBackend(name, backend);
       this.addConnection(createConnection(this.connectionOptions(name, backend)));
     }
+    const ignored = await findIgnoredVariable(this.connections.all(), environment);
+    if (ignored !== null) throw ignored;
     linkConnections(this.connections);
     // A factory may push while other providers do not exist yet, so each such push searches them again.
     this.#showTransactions(() => this.#transactionSources());

@@ -1,12 +1,11 @@
 import { execSync } from 'node:child_process';
 import { inspect } from 'node:util';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { defineJob, memory, sync } from '../../lib/index.js';
+import { describe, expect, test } from 'vitest';
+import { defineJob, memory } from '../../lib/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { sql } from '../../lib/sql.js';
 import { sqs } from '../../lib/sqs.js';
-import { boot } from '../module/support/boot.js';
 import { connectionOf } from '../module/support/environment.js';
 import { memoryServers, wrap } from '../support/feature-fixture.js';
 import { connect, KEY, keyed, NEW_KEY, SECRET } from './support.js';
@@ -112,21 +111,5 @@ describe('QUEUE_ENCRYPTION_KEYS', () => {
     expect(errorOf(() => keysOf({ [name]: KEY }, 'ledger')).message).toContain(name);
     expect(keysOf({ [name]: KEY, QUEUE_ENCRYPTION_KEYS: 'false' }, 'ledger')).toBeUndefined();
     expect(keysOf({ [name]: KEY }, 'ledger', { isCli: true })).toBeUndefined();
-  });
-
-  test('causes a warning if the connections are in code and encrypt nothing', async () => {
-    vi.stubEnv('QUEUE_ENCRYPTION_KEYS', KEY);
-    onTestFinished(() => void vi.unstubAllEnvs());
-    const isWarned = async (backend) => {
-      const { log } = await boot([], { connections: { default: backend } });
-      expect(JSON.stringify(log)).not.toContain(KEY);
-      return JSON.stringify(log).includes('QUEUE_ENCRYPTION_KEYS');
-    };
-    const url = 'sqlite::memory:';
-    expect([
-      await isWarned(sql({ url })),
-      await isWarned(sql({ url, ...keyed(KEY) })),
-      await isWarned(sync()),
-    ]).toEqual([true, false, false]);
   });
 });

@@ -4,7 +4,7 @@ import type { ClusterNode, ClusterOptions, RedisOptions as ClientOptions } from 
 import { QueueConfigurationException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
 import { coversPrefix } from '../../internal/prefix.js';
-import { DEFAULT_PREFIX } from './keyspace.js';
+import { DEFAULT_PREFIX } from './default-prefix.js';
 import type { RedisSource } from './redis.options.js';
 import { asksForTls } from './tls.js';
 

@@ -4,8 +4,6 @@ import { runScript } from './run-script.js';
 import { SCRIPTS } from './scripts.generated.js';
 import { replyCodeOf } from './server-errors.js';
 
-export const DEFAULT_PREFIX = 'kinetis_queue';
-
 export type ScriptRunner = typeof runScript<unknown>;
 type ScriptName = keyof typeof SCRIPTS;
 

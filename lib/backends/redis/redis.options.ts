@@ -24,7 +24,7 @@ import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/passwor
 import { HOST } from '../../internal/server-url.js';
 import { type Credentials, credentialsFrom, type Login } from './credentials.js';
 import { assertInEffect, assertKeyPrefix, SERVER_KEYS, type ServerKey } from './ignored-settings.js';
-import { DEFAULT_PREFIX } from './keyspace.js';
+import { DEFAULT_PREFIX } from './default-prefix.js';
 import { localhostWarnings } from './missing-server.js';
 import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
 import { asksForTls, checkTls, clusterWithTls, serverWithTls } from './tls.js';

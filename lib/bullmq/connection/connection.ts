@@ -12,7 +12,7 @@ import {
 import { Batches } from '../../features/batches/index.js';
 import { settingsKey } from '../../internal/settings-key.js';
 import { backoffMs } from '../../internal/time.js';
-import { connectQueue, type QueueClient } from '../../module/connect-queue.js';
+import { openQueueClient, type QueueClient } from '../../module/connect-queue.js';
 import type { QueueConnections } from '../../module/queue-module-options.js';
 import type { Patience } from './calls.js';
 import { EqualClients } from './equal-clients.js';
@@ -258,5 +258,6 @@ async function open(given: BackendFactory | QueueConnections): Promise<QueueClie
     return Object.assign(backend, { featureOptions });
   };
   const logger = { log: () => undefined, warn: warnOnce, error: warnOnce };
-  return connectQueue({ ...factories, default: withState }, { logger });
+  // No variable configures these classes. Many BullMQ programs have their own QUEUE_PREFIX, for the option `prefix`.
+  return openQueueClient({ ...factories, default: withState }, { logger }, {});
 }

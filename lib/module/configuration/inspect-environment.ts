@@ -1,3 +1,4 @@
+import { QueueConfigurationException } from '../../contract/index.js';
 import { nearMiss } from '../../internal/near-miss.js';
 import { RABBITMQ_OPTIONS, SQS_OPTIONS } from './broker-variables.js';
 import { CONNECTION_OPTIONS } from './connection-options.js';
@@ -92,6 +93,21 @@ function typoWarning(variable: string, known: ReadonlySet<string>): string | nul
   return meant === null
     ? null
     : `The environment variable ${variable} is unknown and is ignored. Did you mean ${meant}?`;
+}
+
+/** Other misspelled variables get a warning. With this one, which should be one of `names`, secrets would stay readable. */
+export function rejectMisspeltKeys(environment: Environment, names: readonly string[]): void {
+  for (const found of Object.keys(environment).map(intendedName)) {
+    // QUEUE_A_ENCRYPTION_KEYS is close to QUEUE_ENCRYPTION_KEYS, but belongs to another connection.
+    if (/^QUEUE_\w+_ENCRYPTION_KEYS$/.test(found)) continue;
+    const meant =
+      nearMiss(found, names) ?? names.find((name) => found.startsWith(name.replace('ION_KEYS', '')));
+    if (meant === undefined) continue;
+    throw new QueueConfigurationException(
+      `The environment variable ${found} is unknown, so nothing would be encrypted. Rename it to ${meant}. If it has another ` +
+        `purpose, set ${meant}=false.`,
+    );
+  }
 }
 
 /** Finds a variable that is set and is probably a misspelling of `variable`. */

@@ -10,8 +10,6 @@ import {
   memory,
   provideJobs,
 } from '../../../lib/index.js';
-import { Variables } from '../../../lib/module/configuration/variables.js';
-import { readConnection } from '../../../lib/module/environment-connections.js';
 import { unmanagedWorkers } from '../../../lib/module/worker/until-empty.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 import { BoardFixture } from '../../bull-board/support/board-fixture.js';
@@ -21,6 +19,7 @@ import { findingsOf } from '../../cli/support/findings.js';
 import { serverStore } from '../../cli/support/stores.js';
 import { startDashboard } from '../../dashboard/support.js';
 import { provider } from '../../module/support/boot.js';
+import { connectionOf } from '../../module/support/environment.js';
 import { start } from '../../module/support/run.js';
 import { wrap } from '../../support/feature-fixture.js';
 import { isTested } from '../../support/servers.js';
@@ -219,16 +218,20 @@ describe.runIf(isTested('sqlite'))('waiting rows', () => {
 
 describe('the option', { tags: ['fast'] }, () => {
   test.each([
-    ['default', { QUEUE_INBOX: 'true' }, true, 0],
-    ['db', { QUEUE_INBOX: 'true' }, undefined, 0],
-    ['db', { QUEUE_DB_INBOX: 'true' }, true, 0],
-    ['default', { QUEUE_INBOX: 'mail' }, undefined, 1],
-    ['default', { QUEUE_INBOX: 'true', QUEUE_CONNECTION: 'memory' }, undefined, 1],
-  ])('of "%s" with %o is %s, with %i warnings', (name, env, inbox, warnings) => {
-    const variables = new Variables({ QUEUE_CONNECTION: 'sql', QUEUE_DB_CONNECTION: 'sql', ...env }, name);
-    const warn = vi.fn();
-    const { options } = readConnection(variables, { isCli: false, hasMikroOrm: true, folder: '.' }, warn);
-    expect([options.inbox, warn.mock.calls.length]).toEqual([inbox, warnings]);
+    ['default', { QUEUE_INBOX: 'true' }, true],
+    ['db', { QUEUE_INBOX: 'true' }, undefined],
+    ['db', { QUEUE_DB_INBOX: 'true' }, true],
+    ['default', { QUEUE_INBOX: 'false', QUEUE_CONNECTION: 'memory' }, undefined],
+  ])('of "%s" with %o is %s', (name, env, inbox) => {
+    const { options } = connectionOf({ QUEUE_CONNECTION: 'sql', QUEUE_DB_CONNECTION: 'sql', ...env }, name);
+    expect(options.inbox).toBe(inbox);
+  });
+
+  test.each([
+    { QUEUE_INBOX: 'mail', QUEUE_CONNECTION: 'sql' },
+    { QUEUE_INBOX: 'true', QUEUE_CONNECTION: 'redis' },
+  ])('is rejected with %o', (env) => {
+    expect(() => connectionOf(env)).toThrow('QUEUE_INBOX');
   });
 
   test('gets advice on another backend', async () => {
