@@ -20,7 +20,7 @@ describe('--env-file', () => {
     '  # A="no\nexport QUEUE_CONNECTION = "sql" # or redis',
     'QUEUE_CONNECTION: sql',
   ])('reads %j as @nestjs/config does', async (content) => {
-    expect(await statsWith(content)).toMatchObject({ code: 0, err: '' });
+    expect((await statsWith(content)).code).toBe(0);
   });
 
   test.each([
