@@ -21,7 +21,7 @@ import {
 import { type Keyring, NO_KEYS, withOpenedArguments } from '../encryption/index.js';
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
-import { oneOf, strictOptions } from '../internal/options.js';
+import { type Hints, oneOf, strictOptions } from '../internal/options.js';
 import { deletionOptions, jobIn, type QueueConnection, timeAgo } from '../queue/index.js';
 import { PAGE } from '../state/index.js';
 import {
@@ -124,7 +124,8 @@ const LIST_OPTIONS = strictOptions({
   filter: v.optional(strictOptions(JOB_FILTER), {}),
 });
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
-const FLUSH_OPTIONS = deletionOptions(QUEUE_OPTION.entries);
+const FLUSH_OPTIONS = deletionOptions(QUEUE_OPTION.entries, filtersGoTo('forgetMatching()'));
+const RETRY_ALL_OPTIONS = strictOptions(QUEUE_OPTION.entries, filtersGoTo('retryMatching()'));
 const BROWSE_QUERY = strictOptions({
   queue: NAME,
   ...PAGE,
@@ -201,7 +202,7 @@ export class FailedJobs {
 
   /** Retries all failed jobs, or those of one queue. */
   async retryAll(options: FailedJobsFilter = {}): Promise<RetryAllResult> {
-    const { queue } = parseArgument('failed.retryAll()', QUEUE_OPTION, options);
+    const { queue } = parseArgument('failed.retryAll()', RETRY_ALL_OPTIONS, options);
     this.#checkQueue('failed.retryAll()', queue);
     return this.#changes.retryAllFailed(queue);
   }
@@ -317,6 +318,13 @@ export class JobBrowser {
     parseArgument('browse.promote()', ONE_JOB, { queue, id });
     return this.#backend.promoteJob(queue, id);
   }
+}
+
+function filtersGoTo(method: string): Hints {
+  return {
+    adviceFor: (key) =>
+      Object.hasOwn(SELECTION.entries, key) ? `Pass this filter to ${method}.` : undefined,
+  };
 }
 
 function failedJobOf(stored: StoredFailedJob, keyring: Keyring): FailedJob {

@@ -1,10 +1,10 @@
 import * as v from 'valibot';
 import { POSITIVE_SECONDS } from '../contract/index.js';
-import { strictOptions } from '../internal/options.js';
+import { type Hints, strictOptions } from '../internal/options.js';
 
 /** The options of a method that deletes jobs. */
-export function deletionOptions<const Entries extends v.ObjectEntries>(entries: Entries) {
-  return strictOptions({ ...entries, olderThanSeconds: v.optional(POSITIVE_SECONDS) });
+export function deletionOptions<const Entries extends v.ObjectEntries>(entries: Entries, hints?: Hints) {
+  return strictOptions({ ...entries, olderThanSeconds: v.optional(POSITIVE_SECONDS) }, hints);
 }
 
 /** Returns the time that many seconds ago, but not before 1970, which some servers cannot represent. */

@@ -1,16 +1,15 @@
 import * as v from 'valibot';
 import { expect, it, onTestFinished } from 'vitest';
 import { FAILED_JOBS } from '../../lib/contract/index.js';
-import { integer, must, parseOptions, strictOptions, unknownOptions } from '../../lib/internal/options.js';
+import { integer, must, parseOptions, strictOptions } from '../../lib/internal/options.js';
 
-const OPTIONS = v.object({
+const OPTIONS = strictOptions({
   url: must('a URL', v.pipe(v.string(), v.url()), { secret: true }),
   prefix: v.optional(v.string()),
   leaseSeconds: v.optional(integer(1), 90),
   failedJobs: FAILED_JOBS,
 });
 const parse = (options) => parseOptions('backend()', OPTIONS, options, RangeError);
-const warningsOf = (options) => unknownOptions('backend()', OPTIONS, options);
 
 it('tells a missing option from an unknown one', () => {
   const schema = strictOptions({ max: integer(1) });
@@ -18,8 +17,25 @@ it('tells a missing option from an unknown one', () => {
   expect(() => parseOptions('rate', schema, { max: 1, ttl: 1 }, RangeError)).toThrow(/ttl is an unknown/);
 });
 
-it('accepts known keys, and keys without a value', () => {
-  expect(warningsOf({ url: 'x', failedJobs: false, other: undefined })).toEqual([]);
+it('rejects an unknown key without a value, whose variable may be set elsewhere', () => {
+  expect(() => parse({ url: 'a://b', other: undefined })).toThrow(/other/);
+});
+
+it.each([[[]], [new Map([['prefix', 'a']])], [Promise.resolve({})], [new Date()], ['mail'], [null]])(
+  'does not take %o for an empty object',
+  (options) => {
+    const schema = strictOptions({ prefix: v.optional(v.string()) });
+    expect(() => parseOptions('call()', schema, options, RangeError)).toThrow(RangeError);
+  },
+);
+
+it('reads the getters of a configuration class', () => {
+  class Config {
+    get url() {
+      return 'a://b';
+    }
+  }
+  expect(parse(new Config())).toMatchObject({ url: 'a://b' });
 });
 
 it.each([
@@ -28,15 +44,17 @@ it.each([
   [{ lease_seconds: 1 }, 'leaseSeconds'],
   [{ keyPrefix: 'a' }, 'prefix'],
   [{ URL: 'a' }, 'url'],
-  [{ failedJobs: { count: 1 } }, 'failedJobs.maxCount'],
+  [{ failedJobs: { count: 1 } }, 'maxCount'],
 ])('names the key that %j probably means', (options, meant) => {
-  expect(warningsOf(options)).toEqual([expect.stringContaining(`"${meant}"`)]);
+  expect(() => parse({ url: 'a://b', ...options })).toThrow(`${meant}?`);
 });
 
 it('names an unknown key but never its value', () => {
-  const [warning] = warningsOf({ constructor: 'hunter2' });
-  expect(warning).toContain('constructor');
-  expect(warning).not.toContain('hunter2');
+  expect(() => parse({ constructor: 'hunter2' })).toThrow(/^(?!.*hunter2).*constructor/);
+});
+
+it('escapes an unknown key', () => {
+  expect(() => parse({ 'a\n\x1b[2J': 1 })).toThrow(/^\P{Cc}*$/u);
 });
 
 it('fills in defaults', () => {
