@@ -5,6 +5,7 @@ import {
   type QueuedJob,
   SECONDS_OPTION,
 } from '../contract/index.js';
+import { knownOptions } from '../internal/options.js';
 import { mayBeIgnored } from '../internal/observed-promise.js';
 import type { JobSteps } from './job-steps.js';
 
@@ -20,6 +21,7 @@ export interface CompleteOptions {
   readonly result?: unknown;
 }
 
+const COMPLETE_OPTIONS = knownOptions(['transaction', 'result'] satisfies (keyof CompleteOptions)[]);
 const RESOLVED = Promise.resolve();
 
 /** The log event of an error that the handler does not get. */
@@ -177,7 +179,10 @@ export class JobDelivery {
    * @throws QueueConfigurationException if the connection's backend is not SQL
    */
   complete(options: CompleteOptions): Promise<void> {
-    return this.#call('complete()', async () => this.#fields.complete?.(options));
+    return this.#call('complete()', async () => {
+      parseArgument('complete()', COMPLETE_OPTIONS, options);
+      await this.#fields.complete?.(options);
+    });
   }
 
   /**

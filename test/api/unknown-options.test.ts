@@ -18,6 +18,7 @@ import {
   Queue,
   QueueAdmin,
   QueueConsumer,
+  QueueSchedules,
   QueueWorkers,
   runWorker,
   sync,
@@ -110,11 +111,13 @@ describe('a declaration or a backend', () => {
 });
 
 describe('a call', () => {
-  let app, queue, admin, consumer, health, batch, reserved;
+  let app, queue, schedules, admin, consumer, health, batch, reserved;
   beforeAll(async () => {
     app = await boot();
-    [queue, consumer] = [Queue, QueueConsumer].map((token) => app.get(token));
+    queue = app.get(Queue);
+    consumer = await app.resolve(QueueConsumer);
     admin = await app.resolve(QueueAdmin);
+    schedules = await app.resolve(QueueSchedules);
     health = await app.resolve(QueueHealthIndicator);
     batch = await queue.batch([], { open: true });
     await queue.push(new Charge(), { queue: 'manual' });
@@ -141,8 +144,8 @@ describe('a call', () => {
       'batch.wait': (more) => batch.wait(more),
       'batch.watch': (more) => batch.watch(more).next(),
       'batch.failed': (more) => batch.failed(more),
-      'schedules.upsert': (more) => queue.schedules.upsert('a', new Charge(), { everySeconds: 60, ...more }),
-      'schedules.list': (more) => queue.schedules.list(more),
+      'schedules.upsert': (more) => schedules.upsert('a', new Charge(), { everySeconds: 60, ...more }),
+      'schedules.list': (more) => schedules.list(more),
       explain: (more) => admin.explain({ id: ID, ...more }),
       search: (more) => admin.search(more),
       findings: (more) => admin.findings(more),
@@ -215,7 +218,7 @@ describe.each(['flush', 'retryAll'])('failed.%s()', (method) => {
     await app.get(Queue).push(new Charge());
     await drain(app);
     const admin = await app.resolve(QueueAdmin);
-      await expect(admin.failed[method](options)).rejects.toMatchObject({
+    await expect(admin.failed[method](options)).rejects.toMatchObject({
       code: 'INVALID_QUEUE_ARGUMENT',
     });
     expect(await app.get(Queue).counts('payments')).toMatchObject({ failed: 1, ready: 0 });

@@ -35,7 +35,7 @@ describe.each(Object.entries({ memory, sql, redis, rabbitmq, sqs }))('%s()', (_,
 
   test('rejects an option that was meant as encryption', () => {
     for (const name of ['encrpytion', 'Encryption', 'encrypt', 'encrypted', 'encryptionKeys', 'encription'])
-      expect(errorOf(() => backend({ [name]: { keys: [KEY] } })).message).toContain(`"${name}"`);
+      expect(errorOf(() => backend({ [name]: { keys: [KEY] } })).message).toContain(name);
   });
 });
 

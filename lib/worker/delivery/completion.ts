@@ -15,7 +15,7 @@ import {
   type StoredResult,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { must, strictOptions } from '../../internal/options.js';
+import { must } from '../../internal/options.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { cannotComplete, type CompleteOptions, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
@@ -26,7 +26,7 @@ import { requeue, SUCCEED } from './verdict.js';
 
 const OPTIONS = must(
   'an object with the open transaction as `transaction`',
-  strictOptions({ transaction: v.nonNullish(v.unknown()) }),
+  v.looseObject({ transaction: v.nonNullish(v.unknown()) }),
   { secret: true },
 );
 
@@ -74,7 +74,7 @@ export class Completion {
   async complete(options: CompleteOptions): Promise<void> {
     const { job, definition, lease, signal, state } = this.#delivery;
     if (definition?.isolated !== undefined) throw cannotComplete(job.class);
-    parseArgument('complete()', OPTIONS, options);
+    parseArgument('complete(): options', OPTIONS, options);
     if (job.body.steps !== undefined) {
       throw new InvalidStepException(
         "complete() cannot end a job that has steps. Store the step's idempotencyKey in the transaction, or call " +

@@ -112,10 +112,7 @@ describe('rabbitmq()', () => {
     expect(warnings).toEqual(Array(count).fill(expect.stringMatching(/\burl\b.*localhost/)));
   });
 
-  it('warns about an unknown option, but not about the keys of tls', async () => {
-    const warnings: string[] = [];
-    const options = { url: 'amqps://host', tls: { servername: 'host' }, prefix: 'shop-' };
-    await rabbitmq(options)(testBackendContext('default', (warning) => warnings.push(warning)));
-    expect(warnings).toEqual([expect.stringContaining('"queuePrefix"')]);
+  it('accepts any key of tls', () => {
+    expect(rabbitmq({ url: 'amqps://host', tls: { servername: 'host' } })).toBeTypeOf('function');
   });
 });

@@ -1,8 +1,7 @@
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../../lib/sql.js';
 import { mentions } from '../../support/mentions.js';
-import { backendContext, openBackend } from '../../support/sql/files.js';
 
 const secret = 'pass-word';
 
@@ -50,17 +49,15 @@ describe('an unknown option', () => {
       { connection: { driver: 'mysql', database: 'd', username: secret, ssl: { ca: 'x' } } },
       ['connection.username'],
     ],
-  ])('of sql(%j) causes one warning without its value', async (options, facts) => {
-    const warnings: string[] = [];
-    await openBackend(options, backendContext(new Map(), warnings));
-    expect(warnings).toEqual([expect.stringMatching(mentions(...facts))]);
-    expect(warnings.join()).not.toContain(secret);
+  ])('of sql(%j) is rejected without its value', (options, facts) => {
+    expect(() => sql(options)).toThrow(mentions(...facts));
+    expect(() => sql(options)).not.toThrow(secret);
   });
 
-  it('of migrateSqlQueue() causes a process warning, unless sql() knows it', async () => {
-    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-    onTestFinished(() => warn.mockRestore());
-    await migrateSqlQueue(memory, { prefix: 'a_', leaseSeconds: 5 } as object);
-    expect(warn.mock.calls).toEqual([[expect.stringMatching(mentions('prefix', 'tablePrefix'))]]);
+  it('of migrateSqlQueue() is rejected, unless sql() knows it', async () => {
+    await expect(migrateSqlQueue(memory, { prefix: 'a_' })).rejects.toThrow(
+      mentions('prefix', 'tablePrefix'),
+    );
+    expect(await migrateSqlQueue(memory, { leaseSeconds: 5 })).toBeGreaterThan(0);
   });
 });

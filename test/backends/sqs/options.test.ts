@@ -52,13 +52,6 @@ describe('sqs()', () => {
     expect(() => sqs({ endpoint: 'HTTP://127.0.0.1:4566' })).not.toThrow();
   });
 
-  it('warns about an unknown option, and names the nearest known one', async () => {
-    const warnings: string[] = [];
-    const options = { client, retrySends: true, deadLeterQueue: 'dead' };
-    await sqs(options)(testBackendContext('default', (message) => warnings.push(message)));
-    expect(warnings).toEqual([expect.stringMatching(/deadLeterQueue.*deadLetterQueue/)]);
-  });
-
   it('names the SDK if it cannot be loaded', () => expectNeedsPackage('@aws-sdk/client-sqs', sqs()));
 
   it('makes no connection before the first use', () =>

@@ -73,7 +73,7 @@ async function deliveriesOf(harness: ConformanceHarness, steps: readonly Step[])
         const settle = (job: QueuedJob): Promise<void> =>
           next.kind === 'fail'
             ? connection.settler.fail(job, new Error('no'))
-            : connection.settler.release(job, next);
+            : connection.settler.release(job, { delaySeconds: next.delaySeconds });
         const jobs = next.picks.flatMap(pick);
         if (next.together) await Promise.all(jobs.map(settle));
         else for (const job of jobs) await settle(job);
