@@ -35,7 +35,6 @@ import {
   JobDelivery,
   type JobInstance,
   type JobResult,
-  type Produced,
   type PushableJob,
   type Usage,
 } from '../jobs/index.js';
@@ -153,12 +152,7 @@ export class Queue {
    *
    * @throws QueueConfigurationException if the connection has no state store
    */
-  job<J extends JobInstance = JobInstance, _ extends PushableJob = PushableJob, _Use extends Usage = 'call'>(
-    id: string,
-    jobClass?: JobClass<J>,
-  ): TrackedJob<Produced<ReturnType<J['handle']>>>;
-  // With different type parameters, TypeScript would not infer the parameters of a test double.
-  job<_ extends JobInstance = JobInstance, J extends PushableJob = PushableJob, Use extends Usage = 'call'>(
+  job<J extends PushableJob = PushableJob, Use extends Usage = 'call'>(
     id: string,
     jobClass?: JobClass<J & ByUsage<Use, unknown>>,
   ): TrackedJob<JobResult<J>>;
@@ -176,11 +170,6 @@ export class Queue {
    * queue and connection, and gives the result its type. Pass `{ queue }` for a job that was pushed to another queue.
    * With a class, it returns null if that job has another class. Aliases and subclasses match.
    */
-  find<J extends JobInstance>(
-    uniqueKey: string,
-    jobClass: JobClass<J>,
-    options?: FindOptions,
-  ): Promise<FoundJob<Produced<ReturnType<J['handle']>>> | null>;
   find<J extends PushableJob>(
     uniqueKey: string,
     jobClass: JobClass<J>,

@@ -10,40 +10,6 @@ export type JobEventFields = Pick<JobEvent, keyof JobEvent>;
 /** The application data of an event. It is read only when a listener asks for it. */
 export type JobEventData = Pick<JobSucceeded, 'args' | 'result'>;
 
-/** As a base class, it makes a subclass add its private fields to an existing object. */
-const Existing = function (target: object): object {
-  return target;
-} as unknown as new (target: object) => object;
-
-/**
- * Keeps the data private, so an event that is logged, copied or compared shows none of it. A private field in the event's own
- * class would change its released type, and `Object.defineProperty()` would add a tenth to the time of a delivery.
- */
-class HiddenData extends Existing {
-  readonly #data: JobEventData;
-
-  private constructor(event: JobEvent, data: JobEventData) {
-    super(event);
-    this.#data = data;
-  }
-
-  static add(event: JobEvent, data: JobEventData | undefined): void {
-    if (data !== undefined) void new HiddenData(event, data);
-  }
-
-  static expose(prototype: JobEvent, field: keyof JobEventData): void {
-    Object.defineProperty(prototype, field, {
-      get(this: object): unknown {
-        return #data in this ? this.#data[field] : undefined;
-      },
-      set(this: object, value: unknown): void {
-        Object.defineProperty(this, field, { value, writable: true, enumerable: true, configurable: true });
-      },
-      configurable: true,
-    });
-  }
-}
-
 /** The base class of all events about a delivery. */
 export abstract class JobEvent {
   readonly id: string;
@@ -79,23 +45,25 @@ export class JobStarted extends JobEvent {}
  * @publicApi
  */
 export class JobSucceeded extends JobEvent {
-  /** The job's arguments, with the sensitive ones redacted. A worker always sets it. It is not enumerable. */
-  declare readonly args?: Readonly<Record<string, unknown>>;
-  /** What `handle()` returned. It is not redacted, and not enumerable. */
-  declare readonly result?: unknown;
+  readonly #data: JobEventData;
 
   constructor(
     fields: JobEventFields,
     readonly durationMs: number,
-    data?: JobEventData,
+    data: JobEventData = { args: {}, result: undefined },
   ) {
     super(fields);
-    HiddenData.add(this, data);
+    this.#data = data;
   }
 
-  static {
-    HiddenData.expose(this.prototype, 'args');
-    HiddenData.expose(this.prototype, 'result');
+  /** The job's arguments, with the sensitive ones redacted. A logged or copied event leaves them out. */
+  get args(): Readonly<Record<string, unknown>> {
+    return this.#data.args;
+  }
+
+  /** What `handle()` returned. It is not redacted. A logged or copied event leaves it out. */
+  get result(): unknown {
+    return this.#data.result;
   }
 }
 
@@ -105,22 +73,22 @@ export class JobSucceeded extends JobEvent {
  * @publicApi
  */
 export class JobReleased extends JobEvent {
-  /** The job's arguments, with the sensitive ones redacted. A worker always sets it. It is not enumerable. */
-  declare readonly args?: Readonly<Record<string, unknown>>;
+  readonly #data: Pick<JobEventData, 'args'>;
 
   constructor(
     fields: JobEventFields,
     readonly error: unknown,
     readonly delaySeconds: number,
     readonly durationMs: number,
-    data?: Pick<JobEventData, 'args'>,
+    data: Pick<JobEventData, 'args'> = { args: {} },
   ) {
     super(fields);
-    HiddenData.add(this, data);
+    this.#data = data;
   }
 
-  static {
-    HiddenData.expose(this.prototype, 'args');
+  /** The job's arguments, with the sensitive ones redacted. A logged or copied event leaves them out. */
+  get args(): Readonly<Record<string, unknown>> {
+    return this.#data.args;
   }
 }
 

@@ -22,15 +22,14 @@ export interface ChunkOptions {
 }
 
 /** One entry for each job, in order: an Error that fails it, or its result. If the jobs need no result, it can be nothing. */
-export type ChunkResults<J, Other = ObservableLike<JobResult<J> | Error>> =
-  | readonly (JobResult<J> | Other | Error | PromiseSettledResult<JobResult<J>>)[]
+export type ChunkResults<J> =
+  | readonly (
+      | JobResult<J>
+      | ObservableLike<JobResult<J> | Error>
+      | Error
+      | PromiseSettledResult<JobResult<J>>
+    )[]
   | (undefined extends JobResult<J> ? void : never);
-
-/** Handles several jobs in one call. If it throws, one attempt of each job fails. */
-export type ChunkHandlerFunction<J> = (
-  jobs: J[],
-  deliveries: JobDelivery[],
-) => ChunkResults<J, never> | PromiseLike<ChunkResults<J, never>>;
 
 export const CHUNK_OPTIONS = strictOptions(
   {

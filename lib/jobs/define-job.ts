@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { type GroupName, JobDeclarationException, type StoredBackoff } from '../contract/index.js';
+import { type GroupName, JobDeclarationException } from '../contract/index.js';
 import { adviceFor } from './bullmq-advice.js';
 import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
@@ -15,7 +15,7 @@ import {
   storeDefinition,
 } from './job-definition.js';
 import {
-  type AsyncBackoff,
+  type Backoff,
   INJECT,
   ISOLATED,
   type JobOptions,
@@ -43,7 +43,7 @@ export interface DefineJobOptions<Data = unknown, Input = Data> extends Omit<
   'name' | 'args' | 'backoff' | 'group'
 > {
   /** The delay between attempts, in seconds. Defaults to 0. */
-  readonly backoff?: StoredBackoff | AsyncBackoff<DefinedJob<Data>>;
+  readonly backoff?: Backoff<DefinedJob<Data>>;
   /** Returns the group of a job when it is pushed, such as its tenant, or null or undefined for none. */
   readonly group?: (job: DefinedJob<Input>) => GroupName | undefined;
   /** The fields of `data` that logs, events and the dashboard show as `[redacted]` and that `encryption` encrypts, or true for all of it. */

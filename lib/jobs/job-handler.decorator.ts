@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, parseOptions, strictOptions } from '../internal/options.js';
 import { CHUNK_OPTIONS, type ChunkOptions, type ChunkResults } from './chunk-handler.js';
-import type { JobResult, PushableJob } from './job-definition.js';
+import type { JobResult } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
 import { adviceFor } from './bullmq-advice.js';
 import {
@@ -22,12 +22,6 @@ export interface JobHandlerOptions {
   /** Passes several jobs to one call, as `(jobs, deliveries)`. The provider must be a singleton. */
   readonly chunk?: ChunkOptions;
 }
-
-/** Handles one job, and returns its result. */
-export type JobHandlerFunction<J = PushableJob> = (
-  job: J,
-  delivery: JobDelivery,
-) => JobResult<J> | PromiseLike<JobResult<J>>;
 
 const OPTIONS = strictOptions({ chunk: v.optional(CHUNK_OPTIONS) } satisfies EntriesOf<JobHandlerOptions>, {
   adviceFor,

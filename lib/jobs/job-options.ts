@@ -25,11 +25,14 @@ export type { ExponentialBackoff };
 
 /**
  * The seconds to wait after a failed attempt. It is a number, a list by attempt whose last entry repeats, an exponential
- * rule, or a function of the attempt (starting at 1), the error and the job.
+ * rule, or a function of the attempt (starting at 1), the error and the job. If that function returns a promise, the worker
+ * waits for up to 10 seconds, and then uses the default backoff.
  *
  * @publicApi
  */
-export type Backoff<J = object> = StoredBackoff | ((attempt: number, error: unknown, job: J) => number);
+export type Backoff<J = object> =
+  | StoredBackoff
+  | ((attempt: number, error: unknown, job: J) => number | PromiseLike<number>);
 
 /** Waits up to 1, 4, 16 and 64 seconds, and so on up to an hour. */
 export const DEFAULT_BACKOFF: ExponentialBackoff = Object.freeze({
@@ -38,24 +41,6 @@ export const DEFAULT_BACKOFF: ExponentialBackoff = Object.freeze({
   max: 3_600,
   jitter: 0.2,
 });
-
-/**
- * A backoff function that returns a promise. The worker waits for up to 10 seconds, and then uses the default backoff.
- *
- * @publicApi
- */
-export type AsyncBackoff<J = object> = (
-  attempt: number,
-  error: unknown,
-  job: J,
-) => number | PromiseLike<number>;
-
-/** The options of a decorator, which also accepts an async backoff function. Use it as `WithAsyncBackoff<JobOptions>`. */
-export type WithAsyncBackoff<Options> = Omit<Options, 'backoff'> & {
-  /** The delay between attempts, in seconds. Defaults to `{ base: 1, factor: 4, max: 3600, jitter: 0.2 }`. With 0, a job is retried at once. */
-  // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
-  readonly backoff?: StoredBackoff | AsyncBackoff<any>;
-};
 
 /**
  * The options of `@Job()`.
@@ -73,7 +58,7 @@ export interface JobOptions {
   readonly connection?: string;
   /** How many times the job may run. Both 0 and 1 mean once. Defaults to null, which uses the worker's setting. */
   readonly maxAttempts?: number | null;
-  /** The delay between attempts, in seconds. Defaults to 0. */
+  /** The delay between attempts, in seconds. Defaults to `{ base: 1, factor: 4, max: 3600, jitter: 0.2 }`. With 0, a job is retried at once. */
   // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
   readonly backoff?: Backoff<any>;
   /** An integer from -100 to 100. Jobs with a higher priority run first. Defaults to 0. */

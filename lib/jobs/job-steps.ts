@@ -1,6 +1,5 @@
 import type { GroupName, StoredBackoff } from '../contract/index.js';
 import type { Eventually, JobResult, PushableJob } from './job-definition.js';
-import type { InCall, Usage } from './test-doubles.js';
 
 /** What the function of a step gets. */
 export interface StepContext {
@@ -80,15 +79,9 @@ export abstract class JobSteps {
    *
    * @throws StepFailedException after the last attempt, or after a `FailJobException`
    */
-  abstract run<Value, Use extends Usage = 'call'>(
+  abstract run<Value>(
     name: string,
-    work: ((step: StepContext) => Eventually<Value>) | InCall<Use, never>,
-    options?: StepOptions<Value>,
-  ): Promise<Value>;
-  // A test double gets the last signature, and need not expect an Observable.
-  abstract run<Value, _Use extends Usage = 'call'>(
-    name: string,
-    work: (step: StepContext) => Value | PromiseLike<Value>,
+    work: (step: StepContext) => Eventually<Value>,
     options?: StepOptions<Value>,
   ): Promise<Value>;
 

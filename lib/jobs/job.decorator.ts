@@ -12,7 +12,7 @@ import {
   storeDefinition,
 } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import { INJECT, JOB_OPTIONS, type JobOptions, type WithAsyncBackoff } from './job-options.js';
+import { INJECT, JOB_OPTIONS, type JobOptions } from './job-options.js';
 import {
   type CheckedDecorator,
   type JobClasses,
@@ -34,11 +34,11 @@ const ON_FAILED_OPTIONS = strictOptions({ inject: INJECT } satisfies EntriesOf<O
  * @throws JobDeclarationException if the class or an option is invalid
  * @publicApi
  */
-export function Job<const O extends WithAsyncBackoff<JobOptions> = JobOptions>(options?: O) {
+export function Job<const O extends JobOptions = JobOptions>(options?: O) {
   return <C extends AnyJobClass>(target: C & JobCheck<C, O>): void => declareJob(target, options ?? {});
 }
 
-function declareJob(target: AnyJobClass, options: WithAsyncBackoff<JobOptions>): void {
+function declareJob(target: AnyJobClass, options: JobOptions): void {
   const title = `Job class ${target.name}`;
   if (isJobClass(target))
     throw new JobDeclarationException(

@@ -1,6 +1,6 @@
 import { JobDeclarationException } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
-import type { ArgCheck, DeclarationMismatch, KnownOptions, WithAsyncBackoff } from '../jobs/index.js';
+import type { ArgCheck, DeclarationMismatch, KnownOptions } from '../jobs/index.js';
 import { markListener } from './discover-queued-listeners.js';
 import {
   EVENT_NAME,
@@ -22,7 +22,7 @@ import {
  * @throws JobDeclarationException if the event name or an option is invalid
  * @publicApi
  */
-export function OnQueuedEvent<const O extends WithAsyncBackoff<QueuedEventOptions> = QueuedEventOptions>(
+export function OnQueuedEvent<const O extends QueuedEventOptions = QueuedEventOptions>(
   event: EventName,
   options?: O,
 ) {

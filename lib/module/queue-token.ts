@@ -7,10 +7,12 @@ import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { unknownConnection } from './connections.js';
 
 /** What can be injected for a connection. */
-export type QueueFacade = typeof Queue | typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer;
-
-/** `QueueSchedules` is not a member of `QueueFacade`, because programs may switch over that union. */
-type AnyFacade = QueueFacade | typeof QueueSchedules;
+export type QueueFacade =
+  | typeof Queue
+  | typeof ClearableQueue
+  | typeof QueueAdmin
+  | typeof QueueConsumer
+  | typeof QueueSchedules;
 
 /** The token of a provider: the class for `default`, and a string for any other connection. */
 export type QueueToken = QueueFacade | string;
@@ -27,14 +29,7 @@ const connectionsByToken = new Map<unknown, string>();
  *
  * @publicApi
  */
-export function getQueueToken(connection?: string, facade?: QueueFacade): QueueToken;
-export function getQueueToken(connection: string, facade: AnyFacade): AnyFacade | string;
-// The last signature is the one that `ReturnType` and `Parameters` see.
-export function getQueueToken(connection?: string, facade?: QueueFacade): QueueToken;
-export function getQueueToken(
-  connection = DEFAULT_CONNECTION,
-  facade: AnyFacade = Queue,
-): AnyFacade | string {
+export function getQueueToken(connection = DEFAULT_CONNECTION, facade: QueueFacade = Queue): QueueToken {
   if (connection === DEFAULT_CONNECTION) return facade;
   const token = `${facade.name}(${connection})`;
   connectionsByToken.set(token, connection);
@@ -49,7 +44,7 @@ export function getQueueToken(
  */
 export function InjectQueue(
   connection: string,
-  facade: AnyFacade = Queue,
+  facade: QueueFacade = Queue,
 ): PropertyDecorator & ParameterDecorator {
   return Inject(getQueueToken(connection, facade));
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { JobReleased } from '../../lib/events/index.js';
-import { type AsyncBackoff, Job } from '../../lib/jobs/index.js';
+import { type Backoff, Job } from '../../lib/jobs/index.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { msUntil, useVirtualTime } from '../support/time.js';
@@ -11,7 +11,7 @@ useVirtualTime();
 const upTo = (most: number) =>
   expect.toSatisfy((seconds: number) => seconds >= 0.8 * most && seconds <= most);
 
-function failing(backoff: AsyncBackoff | number | undefined, options = {}) {
+function failing(backoff: Backoff | undefined, options = {}) {
   class Flaky extends LabelledJob {}
   Job({ args: ['label', 'secret'], maxAttempts: 3, backoff, ...options })(Flaky);
   const fixture = new WorkerFixture(new ScriptedBackend(3), [Flaky]);
@@ -86,7 +86,7 @@ describe('an async backoff function', () => {
     ['gives no number', async () => 'soon'],
     ['never settles', () => new Promise(() => undefined)],
   ])('that %s means the default backoff, with a warning', async (_, backoff) => {
-    const { fixture, job, worker } = failing(backoff as AsyncBackoff);
+    const { fixture, job, worker } = failing(backoff as Backoff);
     await fixture.queue.push(job);
     await worker.processNext(1);
     expect(fixture.events).toMatchObject([{ delaySeconds: upTo(1), error: { message: 'no' } }]);

@@ -30,32 +30,31 @@ import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-u
 import { asksForTls, checkTls, clusterWithTls, serverWithTls } from './tls.js';
 
 /** Options of ioredis whose passwords may be functions. */
-type WithPassword<Options, Password> = {
+type WithPassword<Options> = {
   [Key in keyof Options]: Key extends 'password' | 'sentinelPassword'
-    ? Options[Key] | Password
+    ? Options[Key] | PasswordFunction
     : Key extends 'redisOptions'
-      ? WithPassword<Options[Key], Password>
+      ? WithPassword<Options[Key]>
       : Options[Key];
 };
 
 /** The nodes and the client options of a Redis Cluster. */
-export interface RedisClusterOptions<Password extends PasswordFunction = never> {
+export interface RedisClusterOptions {
   /**
    * Some of the nodes, as `redis://host:port` or `{ host, port }`. The others are discovered through them. For TLS, use
    * `rediss://` for all of them.
    */
   readonly nodes: readonly ClusterNode[];
   /** Options for the `Cluster` of ioredis. The username, the password and TLS go in `redisOptions`. */
-  readonly options?: WithPassword<ClusterOptions, Password>;
+  readonly options?: WithPassword<ClusterOptions>;
 }
 
 /**
- * The options of `redis()`. Set at most one of `url`, `cluster` and `client`. With a password function, their type is
- * `RedisOptions<PasswordFunction>`.
+ * The options of `redis()`. Set at most one of `url`, `cluster` and `client`.
  *
  * @publicApi
  */
-export interface RedisOptions<Password extends PasswordFunction = never> extends FeatureOptions {
+export interface RedisOptions extends FeatureOptions {
   /** `redis://[user:password@]host:port/database`, or `rediss://` for TLS. `valkey://` and `valkeys://` work too. */
   readonly url?: string;
   /**
@@ -67,14 +66,14 @@ export interface RedisOptions<Password extends PasswordFunction = never> extends
   readonly port?: number | string | undefined;
   readonly username?: string | undefined;
   /** A function is called for each new connection. Unlike a string, it also applies alongside `url`, and so does `username` then. */
-  readonly password?: string | Password | undefined;
+  readonly password?: string | PasswordFunction | undefined;
   /** The database number. Defaults to 0. */
   readonly db?: number | string | undefined;
   /** `true` or options such as `{ ca }` turn on TLS, also alongside `url`, `options` and `cluster`. */
   readonly tls?: boolean | ConnectionOptions | undefined;
   /** Options for ioredis, such as `tls`, or `sentinels` and `name`. They can be combined with `url`. */
-  readonly options?: WithPassword<ClientOptions, Password>;
-  readonly cluster?: RedisClusterOptions<Password>;
+  readonly options?: WithPassword<ClientOptions>;
+  readonly cluster?: RedisClusterOptions;
   /** An existing ioredis client. The queue copies its settings and opens separate connections. It never closes this one. */
   readonly client?: Redis | Cluster;
   /** The start of every key. Use a different one for each application and environment. Defaults to `kinetis_queue`. */
@@ -96,8 +95,6 @@ export interface RedisOptions<Password extends PasswordFunction = never> extends
    */
   readonly allowEviction?: boolean;
 }
-
-type GivenOptions = RedisOptions<PasswordFunction>;
 
 /** `credentials` is set if they can change. */
 export type RedisSource = Server & { readonly credentials?: Credentials | undefined };
@@ -180,7 +177,7 @@ type Parsed = v.InferOutput<typeof OPTIONS>;
 const SOURCES = ['url', 'cluster', 'client'] as const;
 
 /** Throws `QueueConfigurationException` for an invalid option, and for one that would be ignored. */
-export function redisSettings(given: GivenOptions, impatience: Impatience = {}) {
+export function redisSettings(given: RedisOptions, impatience: Impatience = {}) {
   const warnings: string[] = [];
   // Each key is read from the object itself, which may be a configuration class with getters.
   const keys = [...Object.keys(given), ...Object.keys(OPTIONS.entries)];
@@ -264,7 +261,7 @@ function tlsOptionsOf(clients: readonly ClientOptions[], urls: readonly string[]
 }
 
 /** Every other way to name a server takes precedence. */
-function isOverridden(given: GivenOptions, key: ServerKey): boolean {
+function isOverridden(given: RedisOptions, key: ServerKey): boolean {
   if (appliesToAnyServer(given, key)) return false;
   const inOptions = ([key, 'host', 'path', 'sentinels', 'Connector'] as const).map(
     (name) => given.options?.[name],
@@ -274,7 +271,7 @@ function isOverridden(given: GivenOptions, key: ServerKey): boolean {
   );
 }
 
-function appliesToAnyServer(given: GivenOptions, key: ServerKey): boolean {
+function appliesToAnyServer(given: RedisOptions, key: ServerKey): boolean {
   if (key === 'username' || key === 'password') return typeof given.password === 'function';
   // The application's client or connector decides on TLS itself, as its SQL pool does.
   if (key !== 'tls' || given.client || given.options?.Connector) return false;
@@ -282,7 +279,7 @@ function appliesToAnyServer(given: GivenOptions, key: ServerKey): boolean {
 }
 
 /** Returns a function that reads the credentials, if they come from a function, a getter or the application's client. */
-function changingLogin(given: GivenOptions, parsed: Parsed): (() => Login) | undefined {
+function changingLogin(given: RedisOptions, parsed: Parsed): (() => Login) | undefined {
   const { client, cluster, options } = parsed;
   const nested = (): Login => {
     const settings = Object(client?.options ?? cluster?.options ?? options);

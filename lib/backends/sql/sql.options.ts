@@ -50,7 +50,7 @@ export interface SqliteConnectionOptions {
  *
  * @publicApi
  */
-export interface SqlServerConnectionOptions<Password extends PasswordFunction = never> {
+export interface SqlServerConnectionOptions {
   readonly driver: 'postgresql' | 'mariadb' | 'mysql';
   /** A URL such as `postgresql://user:password@host:5432/database`. The other options override its parts. */
   readonly url?: string;
@@ -60,7 +60,7 @@ export interface SqlServerConnectionOptions<Password extends PasswordFunction = 
   readonly port?: number;
   readonly user?: string;
   /** A function is called for each new connection. */
-  readonly password?: string | Password;
+  readonly password?: string | PasswordFunction;
   readonly database?: string;
   /** See `SqlOptions.ssl`. */
   readonly ssl?: boolean | object;
@@ -73,17 +73,15 @@ export interface SqlServerConnectionOptions<Password extends PasswordFunction = 
  *
  * @publicApi
  */
-export type SqlConnectionOptions<Password extends PasswordFunction = never> =
-  | SqliteConnectionOptions
-  | SqlServerConnectionOptions<Password>;
+export type SqlConnectionOptions = SqliteConnectionOptions | SqlServerConnectionOptions;
 
 /**
  * The options of `sql()`. Set at most one of `url`, `pool`, `connection`, `orm` and `contextName`. With none of them, the
- * application's default MikroORM is used. With a function in `connection.password`, their type is `SqlOptions<PasswordFunction>`.
+ * application's default MikroORM is used.
  *
  * @publicApi
  */
-export interface SqlOptions<Password extends PasswordFunction = never> extends FeatureOptions {
+export interface SqlOptions extends FeatureOptions {
   /**
    * A `postgresql:`, `mysql:`, `mariadb:`, `sqlite:` or `file:` URL. Install pg, mysql2 or better-sqlite3 for it. Passing
    * `undefined` throws, so that a missing environment variable is noticed.
@@ -100,7 +98,7 @@ export interface SqlOptions<Password extends PasswordFunction = never> extends F
   /** A pool of pg or mysql2. The queue copies its settings and opens its own connections. */
   readonly pool?: SqlPoolLike;
   /** The database in parts, instead of a URL. */
-  readonly connection?: SqlConnectionOptions<Password>;
+  readonly connection?: SqlConnectionOptions;
   /** A MikroORM instance. The application stays responsible for closing it. */
   readonly orm?: MikroOrmLike;
   /** The `contextName` of a `MikroOrmModule.forRoot()`. */
@@ -238,7 +236,7 @@ export type SqlSource =
 export type SqlSettings = ReturnType<typeof sqlSettings>;
 
 /** Validates the options and applies their defaults. `owner` begins each message, such as "sql()". */
-export function sqlSettings(options: SqlOptions<PasswordFunction>, owner = 'sql()') {
+export function sqlSettings(options: SqlOptions, owner = 'sql()') {
   const parsed = parseBackendOptions(owner, SQL_OPTIONS, options);
   const { leaseSeconds, failedJobs, poolSize, notify, inbox } = parsed;
   if (inbox && parsed.outbox !== undefined) {

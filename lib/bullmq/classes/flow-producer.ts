@@ -68,9 +68,6 @@ export class FlowProducer extends QueueBase<Required<FlowProducerListener>> {
   /** The returned jobs make their calls through these. */
   readonly #queues = new Map<string, Queue>();
 
-  constructor(opts?: FlowProducerOptions);
-  /** Version 0.3.0 declared this type. */
-  constructor(opts?: unknown);
   constructor(given?: FlowProducerOptions) {
     const opts = { prefix: 'bull', ...given, connection: copyOfSettings(given?.connection ?? {}) };
     super('flow-producer', opts);

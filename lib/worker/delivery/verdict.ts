@@ -9,13 +9,7 @@ import {
   type StoredBackoff,
 } from '../../contract/index.js';
 import { setDeadline } from '../../internal/deadline.js';
-import {
-  type AsyncBackoff,
-  type Backoff,
-  DEFAULT_BACKOFF,
-  type JobDefinition,
-  rebuildJob,
-} from '../../jobs/index.js';
+import { type Backoff, DEFAULT_BACKOFF, type JobDefinition, rebuildJob } from '../../jobs/index.js';
 import { awaitsKey, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import type { Postponements } from './postponements.js';
 import type { StopSignal } from './stop-signal.js';
@@ -137,7 +131,7 @@ function verdictOnFailure(
 
 /** Returns the delay before a retry. Never throws: if a backoff function gives no usable number, the default backoff applies. */
 export function delayAfter(
-  backoff: Backoff | AsyncBackoff,
+  backoff: Backoff,
   { attempt, error, job }: FailedAttempt,
   longestSeconds: number,
   onForcedStop?: OnForcedStop,

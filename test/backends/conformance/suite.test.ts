@@ -57,17 +57,13 @@ test('the plan names the missing facility of each case that a harness cannot run
   }
 });
 
-test.each(['waitMs', 'patienceMs'])(
-  '%s limits how long a case waits for a job',
-  { tags: ['fast'] },
-  async (option) => {
-    await runInSession({ ...memoryHarness, [option]: 20 }, async (session) => {
-      const waitForWork = vi.spyOn(session.backend, 'waitForWork');
-      await expect(session.take()).rejects.toMatchObject({ code: 'ERR_ASSERTION' });
-      for (const [, { timeoutMs }] of waitForWork.mock.calls) expect(timeoutMs).toBeLessThanOrEqual(20);
-    });
-  },
-);
+test('waitMs limits how long a case waits for a job', { tags: ['fast'] }, async () => {
+  await runInSession({ ...memoryHarness, waitMs: 20 }, async (session) => {
+    const waitForWork = vi.spyOn(session.backend, 'waitForWork');
+    await expect(session.take()).rejects.toMatchObject({ code: 'ERR_ASSERTION' });
+    for (const [, { timeoutMs }] of waitForWork.mock.calls) expect(timeoutMs).toBeLessThanOrEqual(20);
+  });
+});
 
 /** Runs a file under node:test; answers its report. */
 function runUnderNode(...args: readonly string[]): Promise<string> {

@@ -20,7 +20,7 @@ import {
   urlOf,
 } from '../../support/sql/servers.js';
 
-async function open(options: SqlOptions<PasswordFunction>): Promise<QueueBackend> {
+async function open(options: SqlOptions): Promise<QueueBackend> {
   const backend = await sql(options)(testBackendContext());
   onTestFinished(() => backend.close());
   return backend;

@@ -1,4 +1,4 @@
-// This file is only compiled. It has spies that were written against 0.2.0 and 0.3.0, with the types of Jest.
+// This file is only compiled. It has spies with the types of Jest.
 import type { JobInstance, PushableJob, PushEntry, Queue } from '@kinetis/nestjs-queue';
 
 export function spyOn(queue: Queue, mocked: jest.Mocked<Queue>): unknown {

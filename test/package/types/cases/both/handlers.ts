@@ -1,12 +1,10 @@
 import {
-  type ChunkHandlerFunction,
   defineJob,
   Job,
   type JobClass,
   type JobDelivery,
   type JobEntry,
   JobHandler,
-  type JobHandlerFunction,
   type JobInstance,
   OnJobFailed,
   provideJobs,
@@ -66,8 +64,6 @@ export const results: Promise<number>[] = [
   queue.job('id', Counted).result(),
   queue.find('key', Welcome).then((found) => found!.result()),
 ];
-export const single: JobHandlerFunction<Welcome> = async ({ data }) => data.email.length;
-export const many: ChunkHandlerFunction<Welcome> = async (jobs) => jobs.map(() => new Error());
 
 // @ts-expect-error the result is a number
 export const text: Promise<string> = queue.job('id', Welcome).result();

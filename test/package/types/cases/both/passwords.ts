@@ -1,11 +1,5 @@
 import { redis, type RedisOptions } from '@kinetis/nestjs-queue/redis';
-import {
-  migrateSqlQueue,
-  type PasswordFunction,
-  sql,
-  type SqlOptions,
-  type SqlServerConnectionOptions,
-} from '@kinetis/nestjs-queue/sql';
+import { migrateSqlQueue, type PasswordFunction, sql, type SqlOptions } from '@kinetis/nestjs-queue/sql';
 import type { ClusterOptions, RedisOptions as ClientOptions } from 'ioredis';
 
 declare const url: string;
@@ -19,14 +13,13 @@ sql({ connection: { driver: 'mysql', password } });
 void migrateSqlQueue({ url, password });
 void migrateSqlQueue({ driver: 'mysql', password });
 
-// A program that reads its own options still gets strings, and the options of ioredis.
-declare const ofRedis: Required<RedisOptions>;
-declare const ofServer: SqlServerConnectionOptions;
-declare const ofSql: SqlOptions;
-export const passwords: (string | undefined)[] = [ofRedis.password, ofServer.password];
-export const options: ClientOptions = ofRedis.options;
-export const clusterOptions: ClusterOptions = ofRedis.cluster.options ?? {};
-redis(ofRedis);
+export const ofRedis: RedisOptions = {
+  password,
+  cluster: { nodes: [url], options: { redisOptions: { password } } },
+};
+export const ofSql: SqlOptions = { connection: { driver: 'mysql', password } };
+
+// The options of ioredis still fit.
+declare const options: ClientOptions, clusterOptions: ClusterOptions;
 redis({ options });
 redis({ cluster: { nodes: [url], options: clusterOptions } });
-sql(ofSql);

@@ -1,7 +1,8 @@
-// Ways in which programs wrap Queue with the types of 0.2.0.
+// Ways in which programs wrap Queue.
 import {
   type JobClass,
   type JobInstance,
+  type JobResult,
   type PushEntry,
   type PushOptions,
   type PushResult,
@@ -38,10 +39,8 @@ export const typedFake: Pick<Queue, 'push' | 'pushMany'> = {
 };
 export const inferredFake: Pick<Queue, 'job'> = { job: (id) => queue.job(id) as never };
 
-export const resultOf = <J extends JobInstance>(
-  id: string,
-  type: JobClass<J>,
-): Promise<Awaited<ReturnType<J['handle']>>> => queue.job(id, type).result();
+export const resultOf = <J extends JobInstance>(id: string, type: JobClass<J>): Promise<JobResult<J>> =>
+  queue.job(id, type).result();
 export const pushWith = <J extends JobInstance, O extends PushOptions>(
   job: J,
   options: O,

@@ -1,4 +1,4 @@
-// Test doubles that compile against 0.2.0, where every job has handle().
+// Test doubles that expect every job to have handle().
 import type {
   Batch,
   BatchEntry,

@@ -1,4 +1,4 @@
-// Test doubles and wrappers that compile against 0.3.0, where a job may have no handle().
+// Test doubles and wrappers that also accept jobs without handle().
 import {
   type Batch,
   type BatchEntry,
@@ -9,6 +9,7 @@ import {
   type FoundJob,
   type JobClass,
   type JobInstance,
+  type JobResult,
   type JobSteps,
   type PushableJob,
   type PushEntry,
@@ -17,16 +18,10 @@ import {
   Queue,
   type QueueSchedules,
   type ScheduleOptions,
-  type StepContext,
 } from '@kinetis/nestjs-queue';
 import { expect, type Mocked, vi } from 'vitest';
 
-declare const queue: Queue,
-  mocked: Mocked<Queue>,
-  batch: Batch,
-  schedules: QueueSchedules,
-  steps: JobSteps,
-  step: StepContext;
+declare const queue: Queue, mocked: Mocked<Queue>, batch: Batch, schedules: QueueSchedules, steps: JobSteps;
 class Ship extends defineJob<{ order: number }>('ship') {}
 const ship = new Ship({ order: 1 });
 
@@ -59,13 +54,6 @@ mocked.push.mockResolvedValue(1);
 export const fake: Pick<Queue, 'chain'> = {
   chain: async (entries) => entries.map((entry) => String(entry instanceof Ship && entry.data.order)),
 };
-export const fakeSteps: Pick<JobSteps, 'run'> = {
-  async run(_name, work, options) {
-    const value = await work(step);
-    options?.undo?.(value, step);
-    return value;
-  },
-};
 
 export class AuditedQueue extends Queue {
   override push<J extends JobInstance | DefinedJob | { uniqueKey(): unknown }, const O extends PushOptions>(
@@ -80,9 +68,8 @@ export class AuditedQueue extends Queue {
   }
 }
 
-export const find = <J extends JobInstance>(
-  type: JobClass<J>,
-): Promise<FoundJob<Awaited<ReturnType<J['handle']>>> | null> => queue.find('key', type);
+export const find = <J extends JobInstance>(type: JobClass<J>): Promise<FoundJob<JobResult<J>> | null> =>
+  queue.find('key', type);
 export const resultOf = <R>(type: JobClass<{ handle(): Promise<R> }>): Promise<R> =>
   queue.job('id', type).result();
 export const child = <R>(job: { handle(): Promise<R> }): Promise<R> => steps.job('child', job);
