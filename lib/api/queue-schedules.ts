@@ -77,8 +77,8 @@ export interface Schedule {
   /** The due time of the latest job. */
   readonly lastRunAt: Date | null;
   readonly lastJobId: string | null;
-  /** The latest ten jobs and their outcomes, newest first. It is always set, and optional only for test doubles. */
-  readonly recentRuns?: readonly ScheduleRun[];
+  /** The latest ten jobs and their outcomes, newest first. */
+  readonly recentRuns: readonly ScheduleRun[];
   /** When a worker last declared a schedule from code. Running workers update it every minute. */
   readonly lastSeenAt: Date | null;
   /** Why the latest job could not be pushed, or why the schedule cannot be read. */

@@ -337,18 +337,10 @@ function browsedJobOf(stored: StoredJob, keyring: Keyring): BrowsedJob {
   return { id, queue, state, job: viewOf(stored, keyring), body, dueAt };
 }
 
-/** Spreading and JSON get exactly the fields of `JobView`. Those of `QueuedJob` stay readable, but are not enumerable. */
 function viewOf(stored: StoredJob | StoredFailedJob, keyring: Keyring): JobView | null {
   const job = jobIn(unwrapped(stored));
   if (job === null) return null;
   withOpenedArguments(keyring, job);
-  for (const name of Object.keys(job)) Object.defineProperty(job, name, { enumerable: false });
-  for (const name of VIEW_FIELDS)
-    Object.defineProperty(job, name, {
-      value: job[name],
-      enumerable: true,
-      writable: true,
-      configurable: true,
-    });
-  return job.body.group === undefined ? job : Object.assign(job, { group: job.body.group });
+  const view = Object.fromEntries(VIEW_FIELDS.map((name) => [name, job[name]])) as JobView;
+  return job.body.group === undefined ? view : { ...view, group: job.body.group };
 }

@@ -4,6 +4,7 @@ import {
   type GroupStatus,
   hasGroups,
   type Interventions,
+  isPausedByOperator,
   type LimitStatus,
   NO_INTERVENTIONS,
 } from '../contract/index.js';
@@ -87,7 +88,7 @@ export function formatLimits(
       each.group,
       formatCount(each.waiting),
       formatCount(each.running),
-      reasonOf(each),
+      reasonOf(each, status),
     ]);
     const table = formatTable(
       [['group', 'waiting', 'running', 'held back by'], ...rows],
@@ -107,8 +108,9 @@ export function formatLimits(
   return lines.join('\n  ');
 }
 
-function reasonOf({ heldBy, waiting, isPausedUntilResumed }: GroupStatus): string {
-  if (isPausedUntilResumed) return 'pause';
+function reasonOf(group: GroupStatus, status: LimitStatus): string {
+  if (isPausedByOperator(group, status)) return 'pause';
+  const { heldBy, waiting } = group;
   return heldBy === null || waiting === 0 ? '' : LIMIT_NAMES[heldBy];
 }
 

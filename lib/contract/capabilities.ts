@@ -1,5 +1,8 @@
-/** How failed jobs can be read: through an index, only by scanning from the oldest, or not at all. */
-export type FailedJobsSupport = 'yes' | 'scan' | 'no';
+/**
+ * How failed jobs can be read: through an index, or only by scanning from the oldest. With `elsewhere` they are kept where the
+ * backend cannot read them, such as in a dead-letter queue. With `no` they are deleted.
+ */
+export type FailedJobsSupport = 'yes' | 'scan' | 'elsewhere' | 'no';
 
 /**
  * How finely a backend orders jobs by priority: every value from −100 to 100, a few levels, or not at all. With levels,

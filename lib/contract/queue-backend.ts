@@ -40,8 +40,6 @@ export interface QueueBackend {
   readonly capabilities: Capabilities;
   /** The default lease in seconds. It is null or absent when the backend has no leases. */
   readonly leaseSeconds?: number | null;
-  /** True when `failedJobs` is `no`, but failed jobs are still kept somewhere, such as in a dead-letter queue. */
-  readonly keepsFailedElsewhere?: boolean;
   /**
    * A backend that cannot look up a failed job passes these the body of each one that its retention deletes.
    *

@@ -37,7 +37,7 @@ test('a sensitive group is hidden, and can still be paused and cleared', async (
   const findings = await admin.findings({ waitedSeconds: 0, observeSeconds: 0 });
   const question = await get({ page: 'confirm', do: 'clear', ...form });
   await post({ do: 'clear', ...form });
-  expect(await admin.group('pay', 'hunter2')).toMatchObject({ isPausedUntilResumed: true, waiting: 0 });
+  expect(await admin.group('pay', 'hunter2')).toMatchObject({ heldBy: 'paused', waiting: 0 });
   const emptied = await get({ page: 'queue', queue: 'pay' });
   expect(JSON.stringify([text, findings, question, emptied, logged])).not.toContain('hunter2');
 });

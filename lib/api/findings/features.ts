@@ -119,7 +119,7 @@ function scheduleFindings(scope: Scope, schedule: Schedule, warnings: readonly s
 }
 
 function scheduleFailure({ connection }: Scope, schedule: Schedule): Found[] {
-  const { name, job, queue, paused, retired, recentRuns = [] } = schedule;
+  const { name, job, queue, paused, retired, recentRuns } = schedule;
   const ended = recentRuns.filter(({ state }) => state === 'failed' || state === 'succeeded');
   const [last] = ended;
   if (paused || retired || last?.state !== 'failed') return [];

@@ -15,8 +15,8 @@ import { Keys } from '../../features/keys/index.js';
 import type { Fleet, WorkerInfo } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
 import {
-  type JobAttempt,
   type JobLog,
+  type JobStart,
   type JobStartHistory,
   lastStartOf,
   readDetails,
@@ -59,9 +59,7 @@ export interface ExplainedJob extends JobSummary {
   readonly progress: WireValue;
   readonly result: WireValue;
   readonly log: JobLog | null;
-  readonly attemptHistory: readonly JobAttempt[] | null;
-  /** It is set for a tracked job. */
-  readonly startHistory?: JobStartHistory | undefined;
+  readonly startHistory: JobStartHistory | null;
   /** It is set while the job is among the failed jobs, from where it can be retried. */
   readonly failure: Pick<Failure, 'cause' | 'stack'> | null;
   /** It is null unless the job has durable steps. */
@@ -225,11 +223,11 @@ async function recorded(
     value: displayed(step.value, redact),
     error: step.error && { ...step.error, message: redact(step.error.message) },
   });
-  const redactError = <Run extends JobAttempt>(run: Run): Run => ({
+  const redactError = (run: JobStart): JobStart => ({
     ...run,
     error: run.error && { ...run.error, message: redact(run.error.message) },
   });
-  const history = details?.startHistory;
+  const history = details && details.startHistory;
   return {
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
@@ -240,7 +238,6 @@ async function recorded(
       ...details.log,
       lines: details.log.lines.map((line) => ({ ...line, text: redact(line.text) })),
     },
-    attemptHistory: details?.attemptHistory.map(redactError) ?? null,
     startHistory: history && { ...history, starts: history.starts.map(redactError) },
     failure: failure && { cause: failure.cause, stack: failure.stack && redact(failure.stack) },
     timeline: timeline && {

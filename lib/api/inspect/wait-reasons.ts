@@ -2,6 +2,7 @@ import {
   type BrowsingBackend,
   canBrowse,
   hasGroups,
+  isPausedByOperator,
   marksOf,
   QueueNotAdministrableException,
   type StepTimeline,
@@ -150,7 +151,7 @@ async function limitReasons(
   const reasons = pause
     ? reason('paused', `The queue "${job.queue}" has been paused ${pauseAge(pause)}.`)
     : [];
-  if (group?.isPausedUntilResumed) {
+  if (group && isPausedByOperator(group, status)) {
     const age = pauseAge(limitPauseIn(interventions, group.group));
     reasons.push(...reason('group-paused', `Its group "${job.group}" has been paused ${age}.`));
   }
@@ -159,7 +160,7 @@ async function limitReasons(
     const { text } = limitCause({ reason: status.heldBy, groups: [] }, facts);
     reasons.push(...reason('limit', `The queue is held back by ${text}.`));
   }
-  if (group?.heldBy && !group.isPausedUntilResumed) {
+  if (group?.heldBy && !isPausedByOperator(group, status)) {
     const { text } = limitCause({ reason: group.heldBy, groups: [group.group] }, facts);
     const message = `It is held back by ${text}. Its group has ${formatJobs(group.running, 'running')}.`;
     reasons.push(...reason('group-limit', message));

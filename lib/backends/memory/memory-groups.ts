@@ -13,7 +13,6 @@ import {
   nextStartAt,
   type PartialChunk,
   type Pause,
-  pauseStatus,
   type Rate,
   startsAllowed,
 } from '../../contract/index.js';
@@ -280,7 +279,6 @@ export class MemoryGroups {
       waiting: size - limit.running,
       running: limit.running,
       heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' ? 'order' : null),
-      ...pauseStatus(limit.pausedUntil),
     };
   }
 

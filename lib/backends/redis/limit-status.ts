@@ -8,7 +8,6 @@ import {
   MAX_PAUSED_GROUPS,
   parseLimits,
   parseOverride,
-  pauseStatus,
   roomOf,
   withOverride,
 } from '../../contract/index.js';
@@ -45,14 +44,13 @@ export async function readLimitStatus(
   const limits = withOverride(configured, override) ?? null;
   const pausedGroups = timers.flatMap((timer) => /^pause:(.+)/s.exec(String(timer))?.[1] ?? []);
   const statuses = rows.map((row): GroupStatus => {
-    const [name, jobs, running, holds, , pausedUntil] = row;
+    const [name, jobs, running, holds] = row;
     const isHeldInOrder = holds > 0 && limits?.perGroup?.ordered === true;
     return {
       group: String(name),
       waiting: Math.max(0, Number(jobs) - running),
       running,
       heldBy: heldBy(row, limits?.perGroup, now) ?? (isHeldInOrder ? 'order' : null),
-      ...pauseStatus(Number(pausedUntil)),
     };
   });
   return {

@@ -32,7 +32,7 @@ import {
 import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import { assertInEffect } from './ignored-settings.js';
-import { DEFAULT_TABLE_PREFIX } from './tables.js';
+import { identifier, TABLE_PREFIX } from './tables.js';
 
 /**
  * A SQLite file that the queue opens itself.
@@ -160,12 +160,6 @@ export interface SqlOptions extends FeatureOptions {
 const text = (expected: string, secret = false) =>
   must(expected, v.pipe(v.string(), v.nonEmpty()), { secret });
 /** These names are written into statements. */
-const identifier = (length: number) =>
-  must(
-    `up to ${length} letters, digits and underscores that do not start with a digit`,
-    v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/), v.maxLength(length)),
-  );
-
 const URL_TEXT = text('a URL such as postgresql://user:password@host:5432/database', true);
 const SSL = must(
   'true, false or the options of tls.connect()',
@@ -209,7 +203,7 @@ export const SQL_OPTIONS = backendOptions({
   connection: v.optional(v.lazy((given) => (Object(given).driver === 'sqlite' ? FILE : SERVER))),
   orm: v.optional(must('a MikroORM instance', v.custom<MikroOrmLike>(isMikroOrm))),
   contextName: v.optional(text('the name of a MikroORM context')),
-  tablePrefix: v.optional(identifier(32), DEFAULT_TABLE_PREFIX),
+  tablePrefix: TABLE_PREFIX,
   schema: v.optional(identifier(63)),
   leaseSeconds: v.nullish(positive('seconds'), 90),
   failedJobs: FAILED_JOBS,

@@ -1,4 +1,15 @@
+import * as v from 'valibot';
+import { must } from '../../internal/options.js';
+
 export const DEFAULT_TABLE_PREFIX = 'kinetis_queue_';
+
+export const identifier = (length: number) =>
+  must(
+    `up to ${length} letters, digits and underscores that do not start with a digit`,
+    v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/), v.maxLength(length)),
+  );
+
+export const TABLE_PREFIX = v.optional(identifier(32), DEFAULT_TABLE_PREFIX);
 
 /** Where the tables are. */
 export interface TableNames {

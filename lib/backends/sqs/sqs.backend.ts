@@ -37,13 +37,14 @@ export const SQS_CAPABILITIES: Capabilities = {
   maxPushDelaySeconds: 900,
   maxReleaseDelaySeconds: MAX_VISIBILITY_SECONDS,
   delayGranularitySeconds: 1,
+  failedJobs: 'elsewhere',
   extend: true,
 };
 
 /** Stores jobs as messages in standard queues. The visibility timeout is the lease. */
 export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, LocatedBackend {
   readonly driver = 'sqs';
-  readonly capabilities = SQS_CAPABILITIES;
+  readonly capabilities: Capabilities;
   readonly settlesBeforeReserve = true;
   readonly settlesBeforeReserveOfAnyQueue = true;
   /** The SDK has 50 sockets by default, and pushes and settlements must not wait for one behind long polls. */
@@ -51,7 +52,6 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
   readonly deliveriesPerRequest = BATCH_ENTRIES;
   readonly leaseSeconds: number;
   readonly idlePollSeconds: number;
-  readonly keepsFailedElsewhere: boolean;
   readonly whyNot = {
     clear:
       'The PurgeQueue action of SQS also deletes running jobs, and jobs that are pushed in the next minute. If that is ' +
@@ -72,7 +72,8 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
   constructor(settings: SqsSettings, warn: (message: string) => void, now = (): number => performance.now()) {
     this.leaseSeconds = settings.leaseSeconds;
     this.idlePollSeconds = settings.idlePollSeconds ?? settings.waitTimeSeconds;
-    this.keepsFailedElsewhere = settings.deadLetterQueue !== false;
+    this.capabilities =
+      settings.deadLetterQueue === false ? { ...SQS_CAPABILITIES, failedJobs: 'no' } : SQS_CAPABILITIES;
     this.#warn = warn;
     this.#queues = new SqsQueues(settings, now);
     this.#deadLetters = new DeadLetterQueues(this.#queues);

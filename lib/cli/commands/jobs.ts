@@ -164,7 +164,6 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     queue,
     state: _,
     reasons,
-    attemptHistory: _attempts,
     startHistory,
     lastRun,
     log,

@@ -57,11 +57,11 @@ function rowOf(schedule: Schedule): string[] {
   const due = blocked ? `blocked (${blocked.skipped} skipped)` : nextRunAt?.toISOString();
   const paused = pause && `paused ${pauseAge(pause)} (missed ${describeMissed(pause)})`;
   const next = retired ? 'retired' : (paused ?? due);
-  const states = (schedule.recentRuns ?? []).map(({ state }) => state);
+  const states = schedule.recentRuns.map(({ state }) => state);
   const counts = [...new Set(states)].map(
     (state) => `${states.filter((each) => each === state).length} ${state}`,
   );
-  const last = (schedule.recentRuns?.[0]?.scheduledAt ?? lastRunAt)?.toISOString();
+  const last = (schedule.recentRuns[0]?.scheduledAt ?? lastRunAt)?.toISOString();
   return [name, job, queue, timing, source, next, last, states[0], counts.join(', ')].map(
     (cell) => cell || UNKNOWN,
   );
@@ -74,7 +74,7 @@ const showCommand = command({
   async run(flags, context) {
     const { terminal } = context;
     const { connection, schedule } = await find(flags.name, context);
-    const { recentRuns = [], ...fields } = schedule;
+    const { recentRuns, ...fields } = schedule;
     terminal.printJson({ connection, schedule });
     terminal.print(formatFields(fields));
     const rows = recentRuns.map(({ id, scheduledAt, state, finishedAt, error }) => [

@@ -78,5 +78,6 @@ export interface FailedJobsBackend extends QueueBackend {
 }
 
 export function keepsFailedJobs(backend: QueueBackend): backend is FailedJobsBackend {
-  return backend.capabilities.failedJobs !== 'no';
+  const { failedJobs } = backend.capabilities;
+  return failedJobs === 'yes' || failedJobs === 'scan';
 }

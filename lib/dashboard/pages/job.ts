@@ -146,7 +146,6 @@ async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob
     reasons,
     error: error && hidden,
     failure: failure && { ...failure, stack: null },
-    attemptHistory: null,
     startHistory: startHistory && {
       ...startHistory,
       starts: startHistory.starts.map((each) => ({ ...each, error: each.error && hidden })),

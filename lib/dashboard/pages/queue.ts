@@ -5,6 +5,7 @@ import {
   hasGroups,
   type Interventions,
   isClearing,
+  isPausedByOperator,
   keepsFailedJobs,
   type LimitsOverride,
   type LimitStatus,
@@ -189,8 +190,10 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
     return empty(
       'No job in this queue has a group now. With `@Job({ group })`, tenants take turns and can be paused one by one.',
     );
-  const badgeOf = ({ isPausedUntilResumed, heldBy, waiting }: GroupStatus): Content =>
-    isPausedUntilResumed ? badge('paused') : waiting > 0 && heldBy && badge('held', LIMIT_NAMES[heldBy]);
+  const badgeOf = (row: GroupStatus): Content =>
+    isPausedByOperator(row, status)
+      ? badge('paused')
+      : row.waiting > 0 && row.heldBy && badge('held', LIMIT_NAMES[row.heldBy]);
   const labelOf = await visit.read(site, ['labels', queue, rows.map(({ group }) => group).sort()], () =>
     groupLabels(site.connection, queue),
   );
@@ -206,12 +209,12 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
     ['Running', ({ running }) => formatCount(running), 'number'],
     [
       'Actions',
-      ({ group, isPausedUntilResumed }) => [
-        button(visit, site, isPausedUntilResumed ? 'resume-group' : 'pause-group', {
+      (row) => [
+        button(visit, site, isPausedByOperator(row, status) ? 'resume-group' : 'pause-group', {
           queue,
-          group: labelOf(group),
+          group: labelOf(row.group),
         }),
-        button(visit, site, 'clear', { queue, group: labelOf(group) }),
+        button(visit, site, 'clear', { queue, group: labelOf(row.group) }),
       ],
       'controls',
     ],

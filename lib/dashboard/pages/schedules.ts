@@ -69,7 +69,7 @@ function nextRun(site: Site, { retired, pause, blocked, queue, nextRunAt }: Sche
     <div class="quiet">${formatCount(skipped)} skipped, the first ${time(since)}</div>`;
 }
 
-function outcomes(visit: Visit, site: Site, { recentRuns = [], queue, error }: Schedule): Content {
+function outcomes(visit: Visit, site: Site, { recentRuns, queue, error }: Schedule): Content {
   const links = recentRuns.map(({ id, state, scheduledAt }) => {
     const [{ tone, symbol }, label] = [toneOf(state), `${state}, due ${formatWhen(scheduledAt)}`];
     return markup`<a class="run ${tone}" href="${href(jobParams(site, { id, queue }))}" title="${label}" aria-label="${label}">${symbol}</a>`;

@@ -76,8 +76,8 @@ export interface QueueMetrics {
   readonly points: readonly MetricsPoint[];
   /** The totals by job name. They cover whole hours, so they can be larger than `total`. */
   readonly jobs: readonly (Readonly<OutcomeCounts> & { readonly name: string })[];
-  /** Up to 20 different errors, newest first. It is always set, and optional only for test doubles. */
-  readonly errors?: readonly ErrorSample[];
+  /** Up to 20 different errors, newest first. */
+  readonly errors: readonly ErrorSample[];
   /** It covers whole periods, of up to a day if they are old, so it can be larger than `total`. `metrics()` always sets it. */
   readonly breakdown?: Breakdown;
 }

@@ -4,15 +4,8 @@ import { isLocked, type Keyring, openArguments } from '../../encryption/index.js
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import { displayed, MAX_LOG_LINES, redactor, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
-import {
-  type JobRecord,
-  type JobStatus,
-  statusOf,
-  type StatusView,
-  type StoredLog,
-  type StoredStart,
-} from './job-record.js';
-import { type JobStartHistory, STALLED, startHistoryOf } from './job-starts.js';
+import { type JobRecord, type JobStatus, statusOf, type StatusView, type StoredLog } from './job-record.js';
+import { type JobStartHistory, startHistoryOf } from './job-starts.js';
 
 const MAX_LINE_LENGTH = 1_000;
 const MAX_LOG_LENGTH = 16_384;
@@ -21,17 +14,6 @@ const MAX_ARGS_BYTES = 256 * 1_024;
 const MAX_ARGS_AND_RESULT_BYTES = MAX_STATE_BYTES - 192 * 1_024;
 /** A result can be stored twice: exactly, and for display. */
 const MAX_STORED_RESULT_BYTES = 512 * 1_024;
-
-/** One attempt of a tracked job. */
-export interface JobAttempt {
-  /** It starts at 1 again after an operator's retry. */
-  readonly attempt: number;
-  readonly worker: string | null;
-  readonly startedAt: Date;
-  /** Null while the attempt runs, and if its lease expired. */
-  readonly finishedAt: Date | null;
-  readonly error: JobStatus['error'];
-}
 
 /** The last lines that a job passed to `delivery.log()`, oldest first. */
 export interface JobLog {
@@ -47,10 +29,8 @@ export interface JobLog {
  */
 export interface JobDetails<Result = unknown> extends JobStatus<Result> {
   readonly log: JobLog;
-  /** The last ten attempts that failed, and the current or successful one, oldest first. */
-  readonly attemptHistory: readonly JobAttempt[];
-  /** The last 20 starts, and how each has ended. `details()` always sets it. */
-  readonly startHistory?: JobStartHistory;
+  /** The last 20 starts, and how each has ended. */
+  readonly startHistory: JobStartHistory;
   /** The stored arguments of a finished job with `track: { args: true }`, or null. They are not redacted. Without their key, encrypted ones are `[encrypted]`. */
   readonly args: WireObject | null;
   /** Like `group`, it is redacted. It is empty if the job's metadata has more than 4 KiB. */
@@ -62,23 +42,13 @@ export function detailsOf<Result>(id: string, view: StatusView, keyring: Keyring
   const { value: record } = view;
   const status = statusOf<Result>(id, view);
   if (record === null || status === null) return null;
-  const { log = { lines: [], dropped: 0 }, failures = [], args = null, metadata = {}, group = null } = record;
-  const error = record.state === 'running' && status.state === 'waiting' ? STALLED : null;
-  const attempts: readonly StoredStart[] =
-    record.worker === undefined ? failures : [...failures, { ...record, error }];
+  const { log = { lines: [], dropped: 0 }, args = null, metadata = {}, group = null } = record;
   return {
     ...status,
     log: {
       lines: log.lines.map(([at, attempt, text]) => ({ at: new Date(at), attempt, text })),
       dropped: log.dropped,
     },
-    attemptHistory: attempts.map((each) => ({
-      attempt: each.attempts,
-      worker: each.worker ?? null,
-      startedAt: new Date(each.startedAt ?? record.pushedAt),
-      finishedAt: each.finishedAt === undefined ? null : new Date(each.finishedAt),
-      error: each.error ?? null,
-    })),
     startHistory: startHistoryOf(record, view),
     args: args && openArguments(keyring, args),
     metadata,

@@ -26,7 +26,7 @@ const MAX_FAILURE_LENGTH = 1_000;
 const MAX_REASON_LENGTH = 200;
 
 /** The error of an attempt whose claim expired. */
-export const STALLED = {
+const STALLED = {
   name: 'Stalled',
   message: 'The lease expired before the worker reported an outcome.',
 } as const;

@@ -107,7 +107,8 @@ export async function isDeleted(
   id: string,
   queue: string,
 ): Promise<boolean> {
-  if (backend.capabilities.failedJobs === 'scan' || backend.keepsFailedElsewhere) return false;
+  if (backend.capabilities.failedJobs === 'scan' || backend.capabilities.failedJobs === 'elsewhere')
+    return false;
   if (!canBrowse(backend))
     return !keepsFailedJobs(backend) && (await records.unsettled.read(id)).value === null;
   const isListed = async () =>

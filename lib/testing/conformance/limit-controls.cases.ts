@@ -116,8 +116,8 @@ export const limitControlCases = [
       await s.expectNothing('no job is left');
       await pushGrouped(s, 'a2');
       await s.expectNothing('the group is paused');
-      const paused = { group: 'a', waiting: 1, running: 0, heldBy: 'paused', isPausedUntilResumed: true };
-      expectSame(await controls.groupStatus(s.queue, 'a'), paused, 'the paused group');
+      const { group: name, waiting, running, heldBy } = await controls.groupStatus(s.queue, 'a');
+      expectSame([name, waiting, running, heldBy], ['a', 1, 0, 'paused'], 'the paused group');
       for (const group of ['a', other]) await controls.resumeGroup(s.queue, group);
       await expectStarts(s, 'a2');
       expectSame((await statusOf(s)).pausedGroups ?? [], [], 'the paused groups');

@@ -21,9 +21,8 @@ function assertSettled(session: Session, result: ReserveResult | undefined): voi
   expectSame(result.queue, session.queue, "the item's queue");
   assert.ok(result.cause instanceof MalformedQueuedJobDataException, 'The cause must say what is malformed.');
   expectSame(result.settlementError, null, 'settlementError');
-  const { capabilities, keepsFailedElsewhere = false } = session.backend;
-  const gone = keepsFailedElsewhere ? 'dead-letter' : 'removed';
-  expectSame(result.disposition, capabilities.failedJobs === 'no' ? gone : 'failed-store', 'disposition');
+  const expected = { yes: 'failed-store', scan: 'failed-store', elsewhere: 'dead-letter', no: 'removed' };
+  expectSame(result.disposition, expected[session.backend.capabilities.failedJobs], 'disposition');
 }
 
 const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });

@@ -65,7 +65,7 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     const details = {
       attempts: 1,
       metadata: { note: ',"attempts":0,' },
-      attemptHistory: [{ worker: 'test-worker' }],
+      startHistory: { starts: [{ worker: 'test-worker' }] },
     };
     expect(await claimed.promise).toMatchObject({ ...details, state: 'running' });
     await settled();

@@ -62,12 +62,13 @@ it(
     expect(kinetisQueueSql('postgresql').map(({ version }) => version)).toEqual([1, 2, 3]);
     const names = (options) =>
       kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
-    expect(names('shop_')).toHaveLength(3);
+    expect(names({ tablePrefix: 'shop_' })).toHaveLength(3);
     expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([
-      ...names('shop_'),
+      ...names({ tablePrefix: 'shop_' }),
       expect.any(String),
       expect.any(String),
     ]);
+    expect(() => names('shop_')).toThrow(expect.objectContaining({ code: 'INVALID_QUEUE_ARGUMENT' }));
   },
 );
 

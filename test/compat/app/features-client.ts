@@ -6,6 +6,8 @@ import {
   type BatchOptions,
   type FinishedJobState,
   getQueueToken,
+  type JobDetails,
+  type JobStart,
   type LimitStatus,
   type PushOptions,
   Queue,
@@ -186,7 +188,13 @@ async function laterOperations(app: INestApplicationContext, queue: Queue, admin
     },
     runNow: async (name: string, key: string) =>
       (await queue.find(key, { queue: name }))?.reschedule({ delaySeconds: 0 }),
-    details: (id: string) => queue.job(id).details(),
+    async details(id: string) {
+      const found: (JobDetails & { attemptHistory?: JobStart[] }) | null = await queue.job(id).details();
+      if (found === null) return null;
+      // Releases also list the attempts, and those before 0.5.0 list nothing else.
+      const { attemptHistory, ...details } = found;
+      return { ...details, startHistory: details.startHistory ?? { starts: attemptHistory } };
+    },
     /** Leaves out the periods, which move with the clock. */
     async metrics(name: string) {
       const { monitoredSince, total, jobs } = await admin.metrics(name);

@@ -66,10 +66,12 @@ export async function logsAndAttempts(deploy: Deploy): Promise<void> {
     await deploy.untilStatus(deploy.reader, id, { state: 'succeeded' });
     expect(await writer.call('details', id)).toMatchObject({
       log: { lines: [1, 2].map((attempt) => ({ attempt, text: `Zoë ${attempt}` })), dropped: 0 },
-      attemptHistory: [
-        { attempt: 1, worker, error: { message: 'The first attempt fails.' } },
-        { attempt: 2, worker, error: null },
-      ],
+      startHistory: {
+        starts: [
+          { attempt: 1, worker, error: { message: 'The first attempt fails.' } },
+          { attempt: 2, worker, error: null },
+        ],
+      },
       args: { label: 'logs', data: PAYLOAD.data },
       metadata: PAYLOAD.metadata,
     });

@@ -5,7 +5,7 @@ import { type Deploy, type FeatureClient, once } from './deploy.js';
 const RUN = { worker: expect.any(String), appVersion: 'shop-1', startedAt: expect.any(Date) };
 
 const startsOf = async (client: FeatureClient, id: string) =>
-  (await client.call('details', id))!.startHistory!;
+  (await client.call('details', id))!.startHistory;
 
 const historyOf = (...outcomes: string[]) => ({
   starts: outcomes.map((outcome) => ({ ...RUN, outcome })),

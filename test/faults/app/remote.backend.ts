@@ -18,7 +18,7 @@ const PAUSE_MS = 20;
 /** A remote backend supports pushing and working, but no admin operations, groups, keys or state. */
 const WITHOUT_ADMINISTRATION = {
   clear: false,
-  failedJobs: 'no',
+  failedJobs: 'elsewhere',
   browse: false,
   pause: false,
   listQueues: false,
@@ -43,7 +43,6 @@ export function remote({ path }: { readonly path: string }, features: FeatureOpt
 
 class RemoteBackend implements QueueBackend {
   readonly driver = 'remote';
-  readonly keepsFailedElsewhere = true;
 
   constructor(
     private readonly wire: RemoteWire,

@@ -137,11 +137,11 @@ test('a log keeps a bounded and redacted tail, also while the job runs and after
   await expect(job.result()).rejects.toThrow('first');
   await fixture.admin.failed.retry(job.id);
   await job.result();
-  const { log, attemptHistory, args } = (await job.details())!;
+  const { log, startHistory, args } = (await job.details())!;
   expect(log.lines.length).toBeLessThanOrEqual(200);
   expect(log.lines.length + log.dropped).toBe(100_001);
   expect(log.lines.slice(-2).map(({ text }) => text)).toEqual(['line 100000', 'again with [redacted]']);
-  expect(attemptHistory).toMatchObject([
+  expect(startHistory.starts).toMatchObject([
     { worker: 'test-worker', error: { message: 'first' } },
     { error: null },
   ]);

@@ -50,8 +50,8 @@ it('stores no list for a job that succeeds at once', async () => {
   expect((await stored()).starts).toBeUndefined();
 });
 
-it('lists every start in order, and only attempts in attemptHistory', async () => {
-  const { run, outcomes, job, stored, history } = await open();
+it('lists every start in order', async () => {
+  const { run, outcomes, stored, history } = await open();
   await run(new Error('declined'));
   await run(new DeferJobException(1), { name: 'w2' });
   expect(lastStartOf(await stored())).toMatchObject({ worker: 'w2', appVersion: 'v7' });
@@ -59,12 +59,11 @@ it('lists every start in order, and only attempts in attemptHistory', async () =
   await run();
   expect(await outcomes()).toEqual(['failed', 'deferred', 'timed-out', 'succeeded']);
   expect((await history()).mayHaveGaps).toBe(false);
-  expect((await job.details()).attemptHistory.map(({ attempt }) => attempt)).toEqual([1, 2, 3]);
   expect(JSON.stringify(await stored()).match(/declined/g)).toHaveLength(1);
 });
 
 it('keeps the last 20 starts with their errors, and counts the others', async () => {
-  const { run, history, job } = await open();
+  const { run, history } = await open();
   const messages = Array.from({ length: 23 }, (_, n) => `error ${n}`);
   for (const message of messages) await run(new Error(message));
   await run();
@@ -73,7 +72,6 @@ it('keeps the last 20 starts with their errors, and counts the others', async ()
     4,
     [...messages.slice(4), undefined],
   ]);
-  expect((await job.details()).attemptHistory).toHaveLength(11);
 });
 
 it('lists a shutdown, which spends no attempt', async () => {
@@ -82,7 +80,7 @@ it('lists a shutdown, which spends no attempt', async () => {
   expect(await outcomes()).toEqual(['running']);
   await fixture.stop();
   expect(await outcomes()).toEqual(['shutdown']);
-  expect(await job.details()).toMatchObject({ attempts: 0, attemptHistory: [], error: null });
+  expect(await job.details()).toMatchObject({ attempts: 0, error: null });
 });
 
 it('lists a cancellation once the handler has ended', async () => {

@@ -49,7 +49,7 @@ export async function openSqsHarness(
     })(testBackendContext());
   const harness: ConformanceHarness = {
     name,
-    capabilities: SQS_CAPABILITIES,
+    capabilities: { ...SQS_CAPABILITIES, failedJobs: 'no' },
     facilities: ['clock', 'storeRaw', 'second', 'silence', 'refuse'],
     cannotHold: malformedKinds.map(({ kind }) => kind).filter(cannotHold),
     quietMs: 250,

@@ -9,7 +9,6 @@ import {
   type LimitSettings,
   type LimitStatus,
   parseLimits,
-  pauseStatus,
   roomOf,
   withOverride,
 } from '../../../contract/index.js';
@@ -104,6 +103,5 @@ function groupOf(row: SqlRow, limits: LimitSettings | undefined, now: number): G
     waiting: Number(row['waiting']),
     running: Number(row['running']),
     heldBy: heldBy !== 'paused' && waitsForRetry ? 'order' : heldBy,
-    ...pauseStatus(state.pausedUntil),
   };
 }
