@@ -4,7 +4,6 @@ import { sqsSettings } from '../../../lib/backends/sqs/sqs.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
 import { sqs, type SqsOptions } from '../../../lib/sqs.js';
 import { expectLazyConnection, expectNeedsPackage } from '../../support/backends/factory.js';
-import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 
 const client = new SQSClient({ region: 'us-east-1' });
 
