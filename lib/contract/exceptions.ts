@@ -139,10 +139,12 @@ export class PushManyException extends QueueException {
   ) {
     const count = (status: StoreOutcome['status']): number =>
       outcomes.filter((outcome) => outcome.status === status).length;
+    const cause = outcomes.find((outcome) => 'error' in outcome)?.error;
     super(
       `Only ${count('applied')} of ${outcomes.length} jobs were stored: ${count('refused')} were rejected, and ` +
-        `${count('unknown')} may have been stored. Check "outcomes", and push the "refused" jobs again.`,
-      { cause: outcomes.find((outcome) => 'error' in outcome)?.error },
+        `${count('unknown')} may have been stored. Check "outcomes", and push the "refused" jobs again.` +
+        (cause instanceof InvalidQueueArgumentException ? ` ${cause.message}` : ''),
+      { cause },
     );
   }
 }

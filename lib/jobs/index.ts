@@ -13,6 +13,7 @@ export * from './job-delivery.js';
 export * from './job-handler.decorator.js';
 export * from './job-options.js';
 export * from './job-registry.js';
+export * from './job-relatives.js';
 export * from './job-steps.js';
 export * from './job.decorator.js';
 export * from './observables.js';

@@ -10,6 +10,7 @@ import {
 import { describeType } from '../internal/describe.js';
 import type { ArgumentPlan } from './arguments/argument-plan.js';
 import type { Backoff, SharedJobSettings, StepsSettings } from './job-options.js';
+import { declareRelatives } from './job-relatives.js';
 
 /* oxlint-disable typescript/no-explicit-any -- `unknown[]` would reject every typed constructor and handler */
 
@@ -96,6 +97,8 @@ export interface JobDefinition {
   /** What has generated the class. It is undefined for a class with `@Job()`. */
   readonly origin?: 'defineJob' | 'listener';
   readonly aliases: readonly string[];
+  /** See job-relatives.ts. */
+  readonly relatives?: readonly string[] | undefined;
   readonly queue: string;
   readonly connection: string | null;
   readonly maxAttempts: number | null;
@@ -135,9 +138,12 @@ export function storeDefinition(
       `Job ${fields.name} cannot have steps and be isolated. Move its heavy work to an isolated job, and run that with steps.job().`,
     );
   }
+  const aliases = [...new Set(settings.aliases)].filter((alias) => alias !== fields.name);
+  const parent = Reflect.getMetadata(DEFINITION, fields.target) as JobDefinition | undefined;
   const definition: JobDefinition = Object.freeze({
     ...fields,
-    aliases: [...new Set(settings.aliases)].filter((alias) => alias !== fields.name),
+    aliases,
+    relatives: declareRelatives(fields.name, aliases, parent),
     queue: settings.queue,
     connection: settings.connection ?? null,
     maxAttempts: settings.maxAttempts,

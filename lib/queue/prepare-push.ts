@@ -294,6 +294,7 @@ export function encodePush(
       steps: definition.steps,
       key:
         push.isKeyInStateStore || definition.steps !== undefined ? (push.uniqueKey ?? undefined) : undefined,
+      relatives: push.uniqueKey === null ? undefined : definition.relatives,
       backoff: push.options.backoff,
       expiresInSeconds: push.expiresInSeconds,
       dueAt: push.dueAt,

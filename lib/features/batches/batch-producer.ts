@@ -2,6 +2,7 @@ import {
   BatchClosedException,
   failedWrite,
   InvalidQueueArgumentException,
+  isRejection,
   type JobBody,
   type Membership,
   type NewJob,
@@ -268,14 +269,16 @@ async function storeBatch(creation: Creation): Promise<readonly StoreOutcome[]> 
     return outcomes;
   } catch (error) {
     // The caller gets no id and may try again, so the members that were stored should not run.
-    const abandon = (current: BatchRecord): BatchRecord =>
-      current.state === 'running'
-        ? { ...current, state: 'cancelled', reason: 'not-stored', callbacks: {} }
-        : current;
-    const abandoned = await batches.progress.update(id, abandon).catch(() => undefined);
-    const mayRun = outcomes.some(mayBeStored) || (abandoned !== null && abandoned?.reason !== 'not-stored');
+    const after = await batches.progress.update(id, abandoned).catch(() => undefined);
+    const mayRun = outcomes.some(mayBeStored) || (after !== null && after?.reason !== 'not-stored');
     throw mayRun ? partlyStored(request.call, error) : error;
   }
+}
+
+function abandoned(batch: BatchRecord): BatchRecord {
+  return batch.state === 'running'
+    ? { ...batch, state: 'cancelled', reason: 'not-stored', callbacks: {} }
+    : batch;
 }
 
 function mayBeStored({ status }: StoreOutcome): boolean {
@@ -296,11 +299,15 @@ async function storeInTransaction(
 ): Promise<readonly StoreOutcome[]> {
   const { connection, records, id, request, members, queued, spans } = creation;
   const outcomes = await push(connection, queued, spans, transaction);
-  assertWritten(outcomes);
+  // A rejection leaves the transaction usable. If the caller still commits it, the members that were stored must not run.
+  const isAbandoned = outcomes.some(isRejection) && outcomes.some(mayBeStored);
+  if (!isAbandoned) assertWritten(outcomes);
   const { batch, parts } = firstRecords(creation, reportsOf(queued, outcomes));
-  const writes = [...parts, records.creationOf(id, { ...batch, sealed: !request.open })];
+  const first = isAbandoned ? abandoned(batch) : { ...batch, sealed: !request.open };
+  const writes = [...parts, records.creationOf(id, first)];
   for (const part of inParts(writes, { ...PART, sizeOf: ({ put }) => put?.value.length ?? 0 }))
     assertWritten(await records.client.store.write(part, { transaction }));
+  assertWritten(outcomes);
   connection.transactions?.noteStored(transaction, [{ id }, ...members.flat()]);
   return outcomes;
 }

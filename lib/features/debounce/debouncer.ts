@@ -9,6 +9,7 @@ import { Batcher } from '../../internal/batcher.js';
 import { sleep } from '../../internal/time.js';
 import {
   type CheckedPush,
+  clashes,
   type DebounceOptions,
   DeliveryData,
   encodePush,
@@ -16,6 +17,8 @@ import {
   type Feature,
   hasTransaction,
   type HeldDelivery,
+  keyClash,
+  type NamedJob,
   type PushRequest,
   type QueueConnection,
   templateOf,
@@ -43,6 +46,8 @@ import {
   isActive,
   type JobRecord,
   Outages,
+  stateIn,
+  type StatusView,
   Tracker,
   waitingRecord,
 } from '../tracking/index.js';
@@ -68,9 +73,14 @@ const QUIET = { periodMs: 1_000, lengthMs: 200 };
 
 type KeyView = RecordView<DebounceState>;
 
+/** The id of the waiting job, or the job of an unrelated class that has the key. */
+type Stored = string | NamedJob;
+
 /** The key's record before the run, and whether the end of the run has left nothing to drop from it. */
 const RECORD = new DeliveryData<KeyView>();
 const IS_DONE = new DeliveryData<boolean>();
+
+const KEY = 'debounce key';
 
 /**
  * The debounced jobs of one connection (ADR 0046).
@@ -83,7 +93,7 @@ export class Debouncer implements WorkerFeature, CancelListener {
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   /** Of the pushes that wait for one key, only the last is stored. */
-  readonly #pushes = new Map<string, Batcher<Push, string>>();
+  readonly #pushes = new Map<string, Batcher<Push, Stored>>();
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
@@ -112,10 +122,12 @@ export class Debouncer implements WorkerFeature, CancelListener {
     const spans = telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const hash = hashOfKey(push.queue, options.key);
-      const template = templateOf(push, backend, encodePush(push, spans.shared));
+      const encoded = templateOf(push, backend, encodePush(push, spans.shared));
+      const template = { ...encoded, body: { ...encoded.body, relatives: push.definition.relatives } };
       const checking = this.#connection.eviction.checkPush();
       if (checking !== undefined) await checking;
       const id = await this.#batcherOf(hash).add({ hash, template, options });
+      if (typeof id !== 'string') throw keyClash(template.body, id, push.queue, KEY);
       // A push that joins a burst creates no job with the id of its span, like one with a duplicate unique key.
       spans.end(undefined, [{ status: id === push.id ? 'applied' : 'duplicate' }]);
       return id;
@@ -159,7 +171,7 @@ export class Debouncer implements WorkerFeature, CancelListener {
     else if (job) report({ event: 'timer.fired', id: job.id });
     else return;
     if (after && job && facts.due)
-      await Promise.all(outdatedJobs(facts.due).map((each) => this.#cancelEarlier(each, job.class)));
+      await Promise.all(outdatedJobs(facts.due).map((each) => this.#cancelEarlier(each, job)));
     return after?.value?.waiting?.dueAt;
   }
 
@@ -206,29 +218,35 @@ export class Debouncer implements WorkerFeature, CancelListener {
     );
   }
 
-  #batcherOf(hash: string): Batcher<Push, string> {
-    const batcher: Batcher<Push, string> =
+  #batcherOf(hash: string): Batcher<Push, Stored> {
+    const batcher: Batcher<Push, Stored> =
       this.#pushes.get(hash) ??
       new Batcher({
         overlap: 'never',
-        send: async (pushes) => {
-          try {
-            const last = pushes.at(-1) as Push;
-            const id = await this.#store(last);
-            for (const { template } of pushes)
-              this.#warnOfOtherClass(template.body.class, last.template.body.class);
-            return pushes.map(() => id);
-          } finally {
+        send: (pushes) =>
+          this.#storeLast(pushes).finally(() => {
             if (batcher.waiting.length === 0) this.#pushes.delete(hash);
-          }
-        },
+          }),
       });
     this.#pushes.set(hash, batcher);
     return batcher;
   }
 
-  /** Returns the id of the waiting job. */
-  async #store({ hash, template, options }: Push): Promise<string> {
+  /** Stores only the last push of each class and its relatives. The class that came first goes first. */
+  async #storeLast(pushes: readonly Push[]): Promise<Stored[]> {
+    const results = new Map<Push, Stored>();
+    for (const first of pushes) {
+      if (results.has(first)) continue;
+      const related = pushes.filter(
+        (each) => !results.has(each) && !clashes(first.template.body, each.template.body),
+      );
+      const stored = await this.#store(related.at(-1) as Push);
+      for (const each of related) results.set(each, stored);
+    }
+    return pushes.map((each) => results.get(each) as Stored);
+  }
+
+  async #store({ hash, template, options }: Push): Promise<Stored> {
     const statuses = this.#tracker.records;
     const { body, queue } = template;
     const first = await this.records.read(hash);
@@ -238,18 +256,17 @@ export class Debouncer implements WorkerFeature, CancelListener {
       const other = value?.waiting?.template.body;
       // A push that was stored during this one counts as the later of the two, so that no producer keeps losing.
       const isOutdated = other !== undefined && value?.waiting?.pushId !== first.value?.waiting?.pushId;
-      return {
-        other,
-        isOutdated,
-        joins:
-          isOutdated || (other !== undefined && (await statuses.read(other.id)).value?.state === 'waiting'),
-      };
+      const joins =
+        isOutdated || (other !== undefined && (await statuses.read(other.id)).value?.state === 'waiting');
+      // The earlier jobs were compared with the waiting job at its first push.
+      const holders = joins ? [other] : await this.#unfinishedAmong(value?.jobIds ?? []);
+      return { other, isOutdated, joins, clash: holders.find((holder) => clashes(body, holder)) };
     };
     const { facts } = await this.records.decide(
       hash,
       gather,
-      ({ isOutdated, joins }, { value, now }) => {
-        if (isOutdated) return undefined;
+      ({ isOutdated, joins, clash }, { value, now }) => {
+        if (isOutdated || clash) return undefined;
         const state = withPush(value ?? NO_JOBS, { hash, template, options }, joins, now);
         if (joins) return state;
         const status = this.#tracker.redacted(
@@ -260,21 +277,23 @@ export class Debouncer implements WorkerFeature, CancelListener {
       },
       first,
     );
-    const { other, isOutdated, joins } = facts;
+    const { other, joins, clash } = facts;
+    if (clash) return clash;
     // If this fails, the status of the cancelled job expires.
     if (other && !joins) await statuses.dequeued(other.id).catch(ignore);
-    if (!other || !joins) return body.id;
-    if (isOutdated) this.#warnOfOtherClass(body.class, other.class);
-    else this.#warnOfOtherClass(other.class, body.class);
-    return other.id;
+    return other && joins ? other.id : body.id;
+  }
+
+  async #unfinishedAmong(ids: readonly string[]): Promise<(JobRecord | null)[]> {
+    return (await Promise.all(ids.map((id) => this.#tracker.records.read(id)))).map(ifUnfinished);
   }
 
   /**
    * Returns a verdict unless the job, which holds its claim, is the only one of its key that can run. The earlier jobs are
-   * cancelled.
+   * cancelled. If one of them has another class, this job fails instead.
    */
   async #takeTurn(delivery: HeldDelivery, outages: Outages): Promise<Verdict | undefined> {
-    const { id, body } = delivery.job;
+    const { id, body, queue } = delivery.job;
     const { key = '', replaces = [] } = body.debounce ?? {};
     try {
       const view = await this.records.update(key, (state) => arrived(state ?? NO_JOBS, delivery.job));
@@ -282,35 +301,26 @@ export class Debouncer implements WorkerFeature, CancelListener {
       const { value } = view;
       const jobIds = value?.jobIds ?? [];
       const place = jobIds.indexOf(id);
-      const others = await Promise.all([
-        ...[...new Set([...replaces, ...jobIds.slice(0, Math.max(place, 0))])].map((each) =>
-          this.#cancelEarlier(each, body.class),
-        ),
-        ...(value?.retried?.includes(id) ? jobIds.slice(place + 1) : []).map((each) =>
-          this.#tracker.records.read(each),
-        ),
+      const earlierIds = [...new Set([...replaces, ...jobIds.slice(0, Math.max(place, 0))])];
+      const laterIds = value?.retried?.includes(id) ? jobIds.slice(place + 1) : [];
+      const [earlier, later] = await Promise.all([
+        Promise.all(earlierIds.map((each) => this.#cancelEarlier(each, body))),
+        Promise.all(laterIds.map((each) => this.#tracker.records.read(each))),
       ]);
-      const running = others.find((status) => claimLeftMs(status) > 0);
+      const clash = earlier.map(ifUnfinished).find((status) => clashes(body, status));
+      if (clash) return { action: 'fail', cause: 'fatal', error: keyClash(body, clash, queue, KEY) };
+      const running = [...earlier, ...later].find((status) => claimLeftMs(status) > 0);
       // A retried job and a newer one may both yield, so the newer one waits longer.
-      return running && (await outages.yieldTo(running, 'debounce key', value?.retried?.length ? place : 0));
+      return running && (await outages.yieldTo(running, KEY, value?.retried?.length ? place : 0));
     } catch (error) {
       return outages.requeue(error);
     }
   }
 
-  async #cancelEarlier(id: string, laterClass: string): ReturnType<typeof cancelUnlessRunning> {
-    const view = await cancelUnlessRunning(this.#tracker, id);
-    if (view.value?.state === 'cancelled') this.#warnOfOtherClass(view.value.name, laterClass);
-    return view;
-  }
-
-  #warnOfOtherClass(dropped: string, kept: string): void {
-    if (dropped === kept) return;
-    this.#connection.warnOnce(
-      `A job ${dropped} was debounced in favour of a job ${kept}, because both have the same debounce key in one queue. ` +
-        "If both should run, put the job's name into the key.",
-      `debounce:${JSON.stringify([dropped, kept].sort())}`,
-    );
+  /** Returns the status afterwards. A job of another class is left alone. */
+  async #cancelEarlier(id: string, later: NamedJob): Promise<StatusView> {
+    const view = await this.#tracker.records.read(id);
+    return clashes(later, view.value) ? view : cancelUnlessRunning(this.#tracker, id);
   }
 
   /** It comes before the settlement, because an operator can retry the job after that. */
@@ -370,6 +380,10 @@ export class Debouncer implements WorkerFeature, CancelListener {
 }
 
 function ignore(): undefined {}
+
+function ifUnfinished(status: StatusView): JobRecord | null {
+  return stateIn(status) === 'waiting' || stateIn(status) === 'running' ? status.value : null;
+}
 
 /** Returns how long a push must wait before it writes the record. */
 function quietMs({ value, record, now }: KeyView): number {

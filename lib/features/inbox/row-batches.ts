@@ -134,7 +134,10 @@ async function store(all: readonly RowPush[]): Promise<(() => void)[]> {
     const own = all.filter((each) => each.connection === connection);
     const [pushes, jobs] = [own.map(({ push }) => push), own.map(({ job }) => job)];
     const policies = own.map(({ onDuplicate }) => onDuplicate);
-    const storeJobs = policies.includes('replace') ? connection.feature(Keys).storeWith(policies) : undefined;
+    // If a clash of keys were found after the commit, the row could no longer be kept among the failed jobs.
+    const storeJobs = policies.includes('replace')
+      ? connection.feature(Keys).storeWith({ onDuplicate: policies, findsClashesFirst: true })
+      : undefined;
     const storing = connection.pusher.storeEncoded(pushes, jobs, null, storeJobs);
     const hasSeparateStore = connection.hasStateStore && !connection.stateJoinsTransaction;
     const asksThatStore = hasSeparateStore && pushes.some(({ uniqueKey }) => uniqueKey !== null);

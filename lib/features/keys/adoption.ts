@@ -1,6 +1,6 @@
 // Moves committed intents into the record of their key. Any number of processes may do that at once, and repeat it.
 import type { QueuedJob } from '../../contract/index.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { clashes, type QueueConnection } from '../../queue/index.js';
 import type { Records, Report } from '../../state/index.js';
 import { cancelUnlessRunning, isFinished, type JobRecord, type Tracker } from '../tracking/index.js';
 import type { Holders } from './holders.js';
@@ -11,7 +11,6 @@ import {
   hasNext,
   keepingSent,
   keyPlacesOf,
-  type KeyRecord,
   type KeyView,
   knowsJob,
   overtakerOf,
@@ -19,8 +18,7 @@ import {
   UNUSED_KEY,
 } from './key-record.js';
 import type { NextJobs } from './next-jobs.js';
-import { type Holder, ownerOf } from './ownership.js';
-import { isPlacedMessage, PLACED_SERIAL } from './placing.js';
+import { type Clash, clashAmong, type Contenders, type Holder, ownerOf } from './ownership.js';
 
 export interface AdoptionParts {
   readonly connection: QueueConnection;
@@ -42,11 +40,13 @@ interface Occasion {
  * - `cancel`: another job runs in its place.
  * - `wait`: its caller has its id, so it cannot join the job that came first. It gets its turn later.
  * - `displace`: an earlier push, which was late too, must be cancelled first.
+ * - `fail`: a job of another class has the key.
  */
 type Fate =
   | { readonly action: 'adopt'; readonly sent: readonly Holder[] }
   | { readonly action: 'done' | 'cancel' | 'wait' }
-  | { readonly action: 'displace'; readonly id: string };
+  | { readonly action: 'displace'; readonly id: string }
+  | { readonly action: 'fail'; readonly clash: Clash };
 
 /** Applies the intents of one key. They go oldest first, so only one whose transaction committed late can be overtaken. */
 export async function adoptInOrder(
@@ -67,6 +67,7 @@ async function replacedAmong(
   const place = pushes.findLastIndex(({ onDuplicate }) => onDuplicate === 'replace');
   const last = pushes[place];
   if (last === undefined || place === 0) return [];
+  if (pushes.slice(0, place).some(({ template }) => clashes(last.template.body, template.body))) return [];
   const { value } = await nextJobs.records.read(last.key);
   return knowsJob(value ?? UNUSED_KEY, last.id) ? [] : pushes.slice(0, place);
 }
@@ -83,17 +84,20 @@ async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion
   );
   if (fate.action === 'wait') return;
   if (fate.action === 'cancel') return cancel(parts, push);
+  // A placed job is in its queue already. The record will not list it, so its worker looks for the clash and fails it.
+  if (fate.action === 'fail' && !push.isPlaced)
+    await nextJobs.failForClash(push, fate.clash, occasion.report);
   if (fate.action === 'displace') {
     await cancelUnlessRunning(tracker, fate.id);
     return adopt(parts, push, occasion);
   }
   await intentRecords.deleteIf(push.name, push.version);
-  if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, occasion.report);
+  if (hasNext(view.value, push.id)) await nextJobs.advance(push.key, view, { report: occasion.report });
 }
 
 /**
- * A placed job can end before its intent is applied, and may even have left the history since. An operator can cancel or remove it,
- * and version 0.4.0 ran it without reading the intent. Such an intent must not take the key from a later job.
+ * A placed job can end before its intent is applied, and may even have left the history since. An operator can cancel or
+ * remove it. Such an intent must not take the key from a later job.
  */
 async function endOfPlaced(
   { holders }: AdoptionParts,
@@ -122,20 +126,23 @@ async function fateOf(
   const { holders, intentRecords } = parts;
   const state = value ?? UNUSED_KEY;
   if (knowsJob(state, push.id) || (await endOfPlaced(parts, push)) === 'ran') return { action: 'done' };
+  const found = await holders.contenders(push.key, state);
   // Since this call listed the intent, another may have applied it, and the job may have run and left the record.
   if ((await intentRecords.read(push.name)).value === null) return { action: 'done' };
+  const clash = clashAmong(push.template.body, found);
+  if (clash) return { action: 'fail', clash };
   const overtaker = overtakerOf(state, push.order, now);
   const fate = overtaker && (await fateIfOvertaken(parts, push, overtaker, occasion));
   if (fate !== null) return fate;
-  if (push.onDuplicate !== 'replace') return fateOfDuplicate(parts, push, state);
-  const { next, sent } = await holders.inRecord(state);
+  if (push.onDuplicate !== 'replace') return fateOfDuplicate(parts, push, found);
+  const { next, sent } = found;
   const waitsForNext = overtaker !== null && !push.isPlaced && ownerOf({ next }, 'join') !== null;
   return waitsForNext ? { action: 'wait' } : { action: 'adopt', sent };
 }
 
 /** The latest push wins while its job has not started. Returns null if that job may have missed this push's data. */
 async function fateIfOvertaken(
-  { connection, holders }: AdoptionParts,
+  { holders }: AdoptionParts,
   push: PendingPush,
   overtaker: Replacement,
   { delivered }: Occasion,
@@ -149,13 +156,16 @@ async function fateIfOvertaken(
     return push.onDuplicate === 'replace' && isUnstarted(other)
       ? { action: 'displace', id: overtaker.id }
       : null;
-  const startsNow = delivered?.id === overtaker.id && isFirstRun(connection, delivered, other);
+  const startsNow = delivered?.id === overtaker.id && isFirstRun(delivered, other);
   return startsNow || isUnstarted(other) ? { action: 'cancel' } : null;
 }
 
-async function fateOfDuplicate(parts: AdoptionParts, push: PendingPush, state: KeyRecord): Promise<Fate> {
+async function fateOfDuplicate(
+  parts: AdoptionParts,
+  push: PendingPush,
+  found: Required<Contenders>,
+): Promise<Fate> {
   if ((await endOfPlaced(parts, push)) !== null) return { action: 'done' };
-  const found = await parts.holders.contenders(push.key, state);
   if (found.queued?.id === push.id) return { action: 'done' };
   if (ownerOf(found, 'join') !== null) return { action: push.onDuplicate === 'drop' ? 'cancel' : 'wait' };
   if (push.isPlaced) await parts.holders.evictCancelled(found);
@@ -166,11 +176,8 @@ function isUnstarted(status: JobRecord | null): boolean {
   return status?.state === 'waiting' && status.startedAt === undefined;
 }
 
-function isFirstRun(connection: QueueConnection, job: QueuedJob, status: JobRecord | null): boolean {
+function isFirstRun(job: QueuedJob, status: JobRecord | null): boolean {
   const { header, body } = job;
-  const storedSerial = isPlacedMessage(connection, job) ? PLACED_SERIAL : 0;
   const mayBeWakeUp = body.steps !== undefined && !keyPlacesOf(job).isInBackend;
-  return (
-    status?.state === 'running' && status.attempts <= 1 && header.serial <= storedSerial + 1 && !mayBeWakeUp
-  );
+  return status?.state === 'running' && status.attempts <= 1 && header.serial <= 1 && !mayBeWakeUp;
 }

@@ -1,5 +1,5 @@
 import { type SignalOptions, type StepTimeline, UnknownJobException } from '../../contract/index.js';
-import { jobIn } from '../../queue/index.js';
+import { jobIn, jobNameOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import {
   delayOf,
@@ -30,9 +30,9 @@ export class FoundJob<Result = unknown> {
   readonly #tracked: TrackedJob<Result> | null;
 
   /** @internal */
-  constructor(parts: KeyParts, queue: string, { id, name, runAt, isTracked, status }: Holder) {
+  constructor(parts: KeyParts, queue: string, { id, job, runAt, isTracked, status }: Holder) {
     this.id = id;
-    this.name = name;
+    this.name = job && jobNameOf(job);
     this.queue = queue;
     this.runAt = runAt;
     this.isTracked = isTracked;

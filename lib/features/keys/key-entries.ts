@@ -9,7 +9,7 @@ import {
   type StateWrite,
   UnserializableJobException,
 } from '../../contract/index.js';
-import type { OnDuplicate, QueueConnection } from '../../queue/index.js';
+import { clashes, keyClash, type OnDuplicate, type QueueConnection } from '../../queue/index.js';
 import { type Hold, type JobTemplate, MAX_TEMPLATE_BYTES, newJobOf } from '../../state/index.js';
 import type { Tracker } from '../tracking/index.js';
 import { holderOf, type Holders } from './holders.js';
@@ -46,8 +46,8 @@ export interface KeyedEntry {
   readonly duplicateOf: KeyedEntry | undefined;
   /** What the commit of this try depends on. It is null if the entry must wait for the next try. */
   conditions: { readonly holds: Hold[]; readonly checks: StateCheck[]; creates?: StateWrite[] } | null;
-  /** The backend had its key, but no job was found with it. */
-  hasMissedHolder?: true;
+  /** How often the backend had its key, but no job was found with it. */
+  misses: number;
   outcome?: KeyOutcome | undefined;
 }
 
@@ -88,6 +88,7 @@ export function keyedEntriesOf(
       asksBackendFirst: isOrdered && index < jobs.length - 1,
       duplicateOf,
       conditions: null,
+      misses: 0,
     };
     if (isOffered) inRecord.add(key);
     if (replaces) replacements.set(key, entry);
@@ -116,12 +117,30 @@ export function keyedPushProblemOf(
         'database, or push after the commit.',
     );
   }
+  const clash = clashWithin(entries);
+  if (clash !== null) return clash;
   if (entries.some(hasSteps)) holders.assertFindable('A uniqueKey on a job with steps');
   const waiting = entries.filter(
     (each) => each.onDuplicate === 'replace' || (each.key && holders.areInStateStore),
   );
   if (waiting.length === 0) return null;
   return sizeProblemOf(waiting.map(jobOf)) ?? connection.backend.checkJobs?.(waiting.map(jobOf)) ?? null;
+}
+
+function clashWithin(entries: readonly KeyedEntry[]): Error | null {
+  const firsts = new Map<string, KeyedEntry>();
+  for (const entry of entries) {
+    if (entry.key === null) continue;
+    const first = firsts.get(entry.key);
+    if (first === undefined) firsts.set(entry.key, entry);
+    else if (clashes(bodyOf(entry), bodyOf(first)))
+      return keyClash(bodyOf(entry), bodyOf(first), entry.job.queue);
+  }
+  return null;
+}
+
+export function bodyOf({ job }: Pick<KeyedEntry, 'job'>): JobBody {
+  return JSON.parse(job.body) as JobBody;
 }
 
 /** The search saves other jobs the parsing. */
@@ -164,7 +183,7 @@ export function decideRepeats(repeats: Repeats): void {
 
 export function outcomeOfRepeating({ job, outcome }: KeyedEntry): KeyOutcome | undefined {
   if (outcome?.status !== 'applied') return outcome;
-  return { status: 'duplicate', holder: holderOf(JSON.parse(job.body) as JobBody) };
+  return { status: 'duplicate', holder: holderOf(bodyOf({ job })) };
 }
 
 /** Returns the entries that can go to their keys' records now. An entry must not overtake an earlier one with its key. */

@@ -1,11 +1,14 @@
 import { isNotSetUp, JobCancelledException, type QueuedJob } from '../../contract/index.js';
 import {
+  clashes,
   DeliveryData,
   END_STATES,
   endsJob,
   type Feature,
   type HeldDelivery,
   jobIn,
+  keyClash,
+  type NamedJob,
   type Verdict,
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
@@ -21,7 +24,6 @@ import {
 } from '../tracking/index.js';
 import type { KeyParts } from './key-entries.js';
 import {
-  hasNewReplacement,
   hasNext,
   jobIdOf,
   keyGroupOf,
@@ -29,13 +31,15 @@ import {
   type KeyRecord,
   keyRecordIdOf,
   type KeyView,
+  newReplacementOf,
   nextStateOf,
   notedInQueue,
   postponedUntil,
   type SentJob,
+  sentJobOf,
   withEnd,
 } from './key-record.js';
-import { isRetryOf, isRunning, needsStateStore, ownerOf, replaces, runOf } from './ownership.js';
+import { clashAmong, isRetryOf, isRunning, needsStateStore, ownerOf, replaces, runOf } from './ownership.js';
 import { isPlacedMessage } from './placing.js';
 
 /** The key's record before and after the run. */
@@ -89,28 +93,35 @@ export class KeyRuns implements Feature {
     const key = this.#keyRecordIdOf(job);
     if (key === null) return undefined;
     const isTracked = job.body.track !== undefined;
-    const isReleased = !isTracked && repeatsJob(action);
-    const beforeAttempt = isReleased ? RECORD.get(delivery) : undefined;
-    const mayHaveNext = isReleased
-      ? beforeAttempt !== undefined
-      : isTracked || this.#parts.nextJobs.blocked.has(key);
-    if (!mayHaveNext) return undefined;
-    return this.#advanceKey(delivery, key, beforeAttempt).catch((error: unknown) =>
-      this.#outages.log(delivery, error),
-    );
+    const logged = (error: unknown) => this.#outages.log(delivery, error);
+    if (!isTracked && repeatsJob(action)) {
+      const beforeAttempt = RECORD.get(delivery);
+      return beforeAttempt && this.#advanceAfterRelease(job, key, beforeAttempt).catch(logged);
+    }
+    const mayHaveNext = isTracked || this.#parts.nextJobs.blocked.has(key);
+    return mayHaveNext ? this.#advanceKey(delivery, key).catch(logged) : undefined;
   }
 
-  /** `beforeAttempt` is the key's record at the start of the delivery, if that has released an untracked job for another attempt. */
-  async #advanceKey(delivery: HeldDelivery, key: string, beforeAttempt: KeyView | undefined): Promise<void> {
+  async #advanceKey(delivery: HeldDelivery, key: string): Promise<void> {
     const { job, ack } = delivery;
     const { nextJobs } = this.#parts;
     // A push that has seen the outcome can still have to wait for the settlement, if that frees the key.
     const known = (ack || !keyPlacesOf(job).isInBackend) && ENDED.get(delivery);
-    // A released job has not ended, so its record is always read again.
-    const view = known || (await nextJobs.records.read(key));
-    if (beforeAttempt && hasNewReplacement(view.value, beforeAttempt.value))
-      await this.#removeReleased(job, key);
+    await nextJobs.advance(key, known || (await nextJobs.records.read(key)));
+  }
+
+  /** For an untracked job that was released for another attempt. */
+  async #advanceAfterRelease(job: QueuedJob, key: string, beforeAttempt: KeyView): Promise<void> {
+    const { nextJobs } = this.#parts;
+    const view = await nextJobs.records.read(key);
+    if (await this.#wasReplaced(job, view, beforeAttempt)) await this.#removeReleased(job, key);
     await nextJobs.advance(key, view);
+  }
+
+  /** Whether a replacement for a job has reached the record between two reads. */
+  async #wasReplaced(job: QueuedJob, view: KeyView, before: KeyView): Promise<boolean> {
+    const id = newReplacementOf(view.value, before.value);
+    return id !== undefined && !clashes(job.body, (await this.#parts.holders.readStatus(id)).value);
   }
 
   /** It comes before the settlement, because an operator can retry the job after that. */
@@ -143,7 +154,7 @@ export class KeyRuns implements Feature {
     const before = RECORD.get(delivery);
     if (job.body.batch || before === undefined) return undefined;
     // The replacement need not be the next job any longer, because it may have been cancelled during this attempt.
-    if (!hasNewReplacement((await nextJobs.records.read(key)).value, before.value)) return undefined;
+    if (!(await this.#wasReplaced(job, await nextJobs.records.read(key), before))) return undefined;
     return this.#giveWayToReplacement(job, key);
   }
 
@@ -158,7 +169,8 @@ export class KeyRuns implements Feature {
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
   async #ifReplaced(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
     const next = view.value?.next;
-    if (!next?.replaces || jobIdOf(next) === job.id) return undefined;
+    if (!next?.replaces || jobIdOf(next) === job.id || clashes(job.body, next.template.body))
+      return undefined;
     const state = nextStateOf(next, view.now);
     if (state === 'sending' || state === 'unconfirmed') return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
@@ -216,7 +228,10 @@ export class KeyRuns implements Feature {
     );
   }
 
-  /** A placed job can be delivered although it has lost to a later push, or before the jobs that it replaces are gone. */
+  /**
+   * A placed job can be delivered although it has lost to a later push, or before the jobs that it replaces are gone.
+   * The record does not list one whose key was found to belong to another class.
+   */
   async #unlessPlacedHasKey(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
     const { holders, nextJobs } = this.#parts;
     if (hasNext(view.value, job.id)) {
@@ -224,7 +239,10 @@ export class KeyRuns implements Feature {
       if ((await nextJobs.records.read(key)).value?.next)
         return this.#outages.requeue(new Error('This job replaces another job, which has not ended yet.'), 1);
     }
-    return (await holders.readStatus(job.id)).value?.isReplaced ? discardAsReplaced(job) : undefined;
+    if ((await holders.readStatus(job.id)).value?.isReplaced) return discardAsReplaced(job);
+    if (sentJobOf(view.value, job.id) !== undefined) return undefined;
+    const clash = clashAmong(job.body, await holders.contenders(key, view.value));
+    return clash && failForClash(job, clash.job);
   }
 
   #ifPostponed(job: QueuedJob, sent: readonly SentJob[], now: number): Promise<Verdict> | undefined {
@@ -261,6 +279,7 @@ export class KeyRuns implements Feature {
     // A relay that repeats a push can leave the same job in the record and in the queue.
     if (owner === null || owner.id === job.id) return undefined;
     nextJobs.blocked.add(key);
+    if (owner.job && clashes(job.body, owner.job)) return failForClash(job, owner.job);
     const error = new JobCancelledException(
       `Job ${job.class} (${job.id}) was dropped, because the earlier job ${owner.id} has its unique key.`,
     );
@@ -280,6 +299,10 @@ export class KeyRuns implements Feature {
 
 function repeatsJob(action: Verdict['action']): boolean {
   return action === 'retry' || action === 'defer';
+}
+
+function failForClash(job: QueuedJob, holder: NamedJob): Verdict {
+  return { action: 'fail', cause: 'fatal', error: keyClash(job.body, holder, job.queue) };
 }
 
 function discardAsReplaced(job: QueuedJob): Verdict {

@@ -110,7 +110,11 @@ export class KeyTransaction implements Reader {
     const recorded = await holders.inRecord(value, this.read);
     // The insert finds a job without steps for as long as that job has the key.
     const isLeftToInsert =
-      pending.length === 0 && !isContested(recorded) && !hasSteps(entry) && !entry.asksBackendFirst;
+      entry.onDuplicate !== 'replace' &&
+      pending.length === 0 &&
+      !isContested(recorded) &&
+      !hasSteps(entry) &&
+      !entry.asksBackendFirst;
     if (isLeftToInsert || ownerOf(recorded, entry.onDuplicate) !== null) return recorded;
 
     const queued = await holders.inBackendIfPermitted(key, this.read, this.#during);

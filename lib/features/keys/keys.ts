@@ -54,7 +54,7 @@ import {
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
 import type { KeyParts } from './key-entries.js';
-import { KeyedPush } from './keyed-pushes.js';
+import { KeyedPush, type KeyPolicies } from './keyed-pushes.js';
 import { NextJobs } from './next-jobs.js';
 import { type Holder, jobToFind, type KeyRule } from './ownership.js';
 import { rescheduleInRecord } from './reschedule.js';
@@ -99,8 +99,8 @@ export class Keys implements WorkerFeature, KeyedWriter {
     return new KeyedPush(this.#parts, options, rule).store(jobs);
   }
 
-  /** Returns a function that stores encoded jobs. `policies` has the `onDuplicate` of each, and a replacement must be tracked. */
-  storeWith(policies: readonly OnDuplicate[]): KeyedWriter['store'] {
+  /** Returns a function that stores encoded jobs. A replacement must be tracked. */
+  storeWith(policies: KeyPolicies): KeyedWriter['store'] {
     return (jobs, options) => new KeyedPush(this.#parts, options).store(jobs, policies);
   }
 
@@ -250,7 +250,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
       connection.state(what);
       return { ...request, options: { ...options, track: forcedTracking(options.track) } };
     });
-    return { requests, store: delivers ? this.storeWith(policies) : undefined };
+    return { requests, store: delivers ? this.storeWith({ onDuplicate: policies }) : undefined };
   }
 
   async #read(key: string): Promise<KeyView> {
@@ -264,7 +264,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
     const status = await this.#parts.holders.readStatus(state.last.id);
     const { value } = status;
     if (value === null || !isFinished(stateIn(status) ?? value.state)) return null;
-    return { id: state.last.id, name: value.name, isTracked: true, status, runAt: null };
+    return { id: state.last.id, job: value, isTracked: true, status, runAt: null };
   }
 
   /** A job that is cancelled while it waits for its key never reaches a queue. */

@@ -1,5 +1,18 @@
-import { isRejection, type NewJob, QueueServerException, type StoreOutcome } from '../../contract/index.js';
-import { ignoreOutage, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
+import {
+  isRejection,
+  type NewJob,
+  QueueServerException,
+  type StoredJob,
+  type StoreOutcome,
+} from '../../contract/index.js';
+import {
+  clashes,
+  ignoreOutage,
+  type JobEnd,
+  jobIn,
+  keyClash,
+  type QueueConnection,
+} from '../../queue/index.js';
 import {
   type Completion,
   type JobTemplate,
@@ -55,7 +68,10 @@ import {
 } from './key-record.js';
 import {
   awaitsRetry,
+  type Clash,
+  clashAmong,
   type Holder,
+  mayStillRun,
   ownerOf,
   pushTimeOf,
   type Read,
@@ -86,7 +102,14 @@ export type KeyOutcome = StoreOutcome & { readonly holder?: Holder };
 type UpdateNext = (transition: NextTransition) => Promise<{ next: NextJob; now: number } | null>;
 
 /** What keeps the next job from being pushed. */
-type Readiness = 'free' | 'blocked' | 'cancelled' | 'pushed';
+type Readiness = 'free' | 'blocked' | 'cancelled' | 'pushed' | { readonly clash: Clash };
+
+interface Advance {
+  readonly report?: Report | undefined;
+  readonly tries?: number;
+  /** The caller has just seen the key free in the backend. If a job has taken it since, the backend rejects the next job. */
+  readonly isSeenFree?: boolean;
+}
 
 /** The time of a push in this process. No two are the same. */
 export function producerMs(): number {
@@ -127,7 +150,7 @@ export class NextJobs {
       reject: async (job, error) => this.#recordEnd(job, { state: 'failed', error }),
     };
     timers.on(KEY_PREFIX, this.records, async (key, view, report) => {
-      await this.advance(key, this.records.viewOf(view), report);
+      await this.advance(key, this.records.viewOf(view), { report });
     });
   }
 
@@ -135,7 +158,7 @@ export class NextJobs {
   async #write(
     offer: Offer,
     { read, isKept, creates, known }: OfferOptions,
-  ): Promise<{ holder: Holder } | { view: KeyView | null } | 'busy'> {
+  ): Promise<{ holder: Holder } | { view: KeyView | null; isSeenFree?: boolean } | 'busy'> {
     const { key, template, onDuplicate } = offer;
     const { id } = template.body;
     const pushedMs = producerMs();
@@ -146,15 +169,14 @@ export class NextJobs {
       this.#unwritten.delete(id);
       const state = value ?? UNUSED_KEY;
       if (knowsJob(state, id)) return 'known';
-      // A replacement is accepted whoever has the key.
-      const found: Contenders =
+      const { stored, ...found } =
         onDuplicate === 'replace'
-          ? { sent: await this.#holders.amongSent(state.sent, read) }
-          : await this.#holders.contenders(key, state, read);
+          ? await this.#contendersOfReplacement(offer, state, read)
+          : { ...(await this.#holders.contenders(key, state, read)), stored: undefined };
       if (found.queued?.id === id) return 'known';
       const { last, next } = state;
       const holder =
-        ownerOf(found, onDuplicate) ??
+        (onDuplicate === 'replace' ? clashAmong(template.body, found) : ownerOf(found, onDuplicate)) ??
         (last && (await isKept?.(last.id)) && { ...holderOf(template.body), id: last.id });
       if (holder) return { holder };
       if (awaitsRetry(found, onDuplicate)) return 'busy';
@@ -164,7 +186,8 @@ export class NextJobs {
       this.#unwritten.add(id);
       const isNextUnwritten = next !== null && this.#unwritten.delete(next.template.body.id);
       return {
-        isFree: found.queued === null,
+        stored,
+        isFree: found.queued === null && !stored,
         state: keepingSent(isNextUnwritten ? handedOver(state) : state, needed),
       };
     };
@@ -175,7 +198,7 @@ export class NextJobs {
       const state = withNext(facts.state, offer, [now, pushedMs], now);
       return new WithEffects(state, {
         creates,
-        completion: () => this.#completionOf(key, state),
+        completion: () => this.#completionOf(key, state, facts.stored),
         // A job without steps takes its key in the backend alone, so the record's version does not show that.
         needsFreeKey: facts.isFree && (tries += 1) <= FREE_KEY_TRIES,
       });
@@ -188,17 +211,44 @@ export class NextJobs {
     for (hasContended = true; facts === 'contend';) ({ facts, view } = await update(view));
     if (facts === 'busy') return facts;
     if (typeof facts !== 'string' && facts.holder) return { holder: facts.holder };
-    if (hasNext(view.value, id)) return { view };
+    if (hasNext(view.value, id))
+      return { view, isSeenFree: typeof facts !== 'string' && facts.isFree === true };
     // A later push replaced this job in the same write.
     if (facts !== 'known' && !isWritten) await this.cancel({ template });
     return { view: null };
   }
 
+  /**
+   * A replacement is accepted unless it clashes, so it reads only the statuses of other classes. Behind a next job of its own class
+   * it does not ask the backend, because the push of that job has. `stored` is then undefined.
+   */
+  async #contendersOfReplacement(
+    { key, template: { body } }: Offer,
+    { next, sent }: KeyRecord,
+    read: Read | undefined,
+  ): Promise<Contenders & { readonly stored?: StoredJob | null }> {
+    const holders = this.#holders;
+    if (next !== null && !clashes(body, next.template.body))
+      return { sent: await holders.amongSent(sent, read) };
+    const [recorded, stored] = await Promise.all([
+      holders.inRecord({ next, sent }, read),
+      holders.storedWith(key),
+    ]);
+    const isOther = stored !== null && clashes(body, jobIn(stored)?.body);
+    return { ...recorded, queued: isOther ? await holders.holderIn(stored, read) : null, stored };
+  }
+
   /** Stores a job that has just become the next one, if at most a job that it replaces is in its way. */
-  async #completionOf(key: string, state: KeyRecord): Promise<Completion<KeyRecord> | undefined> {
+  async #completionOf(
+    key: string,
+    state: KeyRecord,
+    seen: StoredJob | null | undefined,
+  ): Promise<Completion<KeyRecord> | undefined> {
     const { next, replaced, sent } = state;
-    if (next === null || replaced.length + sent.length > 0 || this.#holders.areInStateStore) return undefined;
-    const removal = next.replaces ? await this.#holders.removalOf(key, next.template.body.class) : {};
+    const holders = this.#holders;
+    if (next === null || replaced.length + sent.length > 0 || holders.areInStateStore) return undefined;
+    const stored = next.replaces && seen === undefined ? await holders.storedWith(key) : seen;
+    const removal = stored ? await holders.removalOf(stored, next.template.body) : {};
     return removal && { ...removal, store: [newJobOf(next.template)], value: handedOver(state) };
   }
 
@@ -215,10 +265,12 @@ export class NextJobs {
     };
     const outcome =
       written.view &&
-      (await this.advance(offer.key, written.view, report).catch((error: unknown) => {
-        ignoreOutage(error);
-        this.#warnOfDelay(error as Error);
-      }));
+      (await this.advance(offer.key, written.view, { report, isSeenFree: written.isSeenFree === true }).catch(
+        (error: unknown) => {
+          ignoreOutage(error);
+          this.#warnOfDelay(error as Error);
+        },
+      ));
     return outcome && isRejection(outcome) ? outcome : { status: 'applied' };
   }
 
@@ -234,7 +286,11 @@ export class NextJobs {
   }
 
   /** Does whatever a record asks for and is possible now. Any number of processes may call it at once. */
-  async advance(key: string, known: StateView, report?: Report, tries = 3): Promise<StoreOutcome | void> {
+  async advance(
+    key: string,
+    known: StateView,
+    { report, tries = 3, isSeenFree = false }: Advance = {},
+  ): Promise<StoreOutcome | void> {
     let view = this.records.viewOf(known);
     const { value: state } = view;
     if (state === null || (state.next === null && state.replaced.length === 0)) return;
@@ -250,18 +306,23 @@ export class NextJobs {
     };
     this.blocked.delete(key);
     await Promise.all(state.replaced.map((each) => this.cancel(each)));
-    const readiness = state.next && (await this.#prepare(key, state, state.next));
+    const readiness = state.next && (await this.#prepare(key, state, state.next, isSeenFree));
     if (readiness === 'free') {
       const outcome = await this.#send(update, report);
       return outcome?.status === 'duplicate' && tries > 1
-        ? this.advance(key, view, report, tries - 1)
+        ? this.advance(key, view, { report, tries: tries - 1 })
         : outcome;
     }
     if (readiness === 'cancelled') {
       await update((current) =>
         nextCancelled(current, this.#tracker.records.retentionOf(current.next.template)),
       );
-      return this.advance(key, view, report);
+      return this.advance(key, view, { report });
+    }
+    if (state.next && readiness && typeof readiness === 'object') {
+      const error = await this.failForClash(state.next, readiness.clash, report);
+      await update(handedOver);
+      return { status: 'refused', error };
     }
     if (readiness === 'blocked') {
       if (this.blocked.size >= MAX_BLOCKED_KEYS) this.blocked.clear();
@@ -271,11 +332,12 @@ export class NextJobs {
   }
 
   /** Evicts the holders that are in the way of the next job. */
-  async #prepare(key: string, state: KeyRecord, next: NextJob): Promise<Readiness> {
-    const { id } = next.template.body;
+  async #prepare(key: string, state: KeyRecord, next: NextJob, isSeenFree: boolean): Promise<Readiness> {
+    const { body } = next.template;
+    const { id } = body;
     const [{ value: own }, found] = await Promise.all([
       this.#holders.readStatus(id),
-      this.#holdersOf(key, state),
+      this.#holdersOf(key, state, isSeenFree),
     ]);
     // A slow caller may come after the job has run and left the history.
     if (own === null && !(await this.#isStillNext(key, id))) return 'pushed';
@@ -288,6 +350,9 @@ export class NextJobs {
     const wasDelivered = own !== null && (own.startedAt !== undefined || isFinished(own.state));
     const isInBackend = found.some((holder) => holder.stored !== undefined && holder.id === id);
     if (wasDelivered || isInBackend) return 'pushed';
+    const clash = next.replaces && !mayBeInQueue(next) && clashAmong(body, { sent: found });
+    // A holder may have got the key after this job, unless this job is still waiting after that holder was seen.
+    if (clash && (await this.#isStillNext(key, id))) return { clash };
     return (await this.#evictFor(key, next, own, found)) ? 'free' : 'blocked';
   }
 
@@ -320,23 +385,30 @@ export class NextJobs {
     }
   }
 
-  /** Evicts the holders that the next job replaces, and the cancelled ones. Returns whether none is left. */
+  /**
+   * Evicts the holders that the next job replaces, and the cancelled ones. Returns whether none is left. A job of another class is
+   * never replaced. A placed job does not wait for one either, because that job may be behind it in its group.
+   */
   async #evictFor(
     key: string,
     next: NextJob,
     own: JobRecord | null,
     found: readonly Holder[],
   ): Promise<boolean> {
-    const { queue, body } = next.template;
+    const { body } = next.template;
     const holders = this.#holders;
-    const others = found.filter(({ id, hasExpired }) => id !== body.id && (next.replaces || !hasExpired));
-    const isReplaced = (holder: Holder): boolean => replaces(next, own, pushTimeOf(holder));
+    const isInWay = (holder: Holder): boolean =>
+      clashes(body, holder.job)
+        ? !holder.hasExpired && !(next.isPlaced && mayStillRun(holder))
+        : next.replaces || !holder.hasExpired;
+    const others = found.filter((holder) => holder.id !== body.id && isInWay(holder));
+    const isReplaced = (holder: Holder): boolean =>
+      !clashes(body, holder.job) && replaces(next, own, pushTimeOf(holder));
     // A holder may be a later replacement, unless this job is still the next one after that holder was seen.
     const mayReplace = others.some(isReplaced) && (await this.#isStillNext(key, body.id));
     const evictions = others.map(async (holder) => {
       if (!mayReplace || !isReplaced(holder))
         return standingOf(holder) === 'removable' && holders.evict(holder);
-      holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
       const isGone = await holders.evict(holder);
       if (!isGone) await this.#markAsReplaced(key, holder);
       return isGone;
@@ -354,8 +426,8 @@ export class NextJobs {
   }
 
   /** A job with steps joins the record before it leaves the backend, so the backend is asked first. */
-  async #holdersOf(key: string, known: KeyRecord): Promise<Holder[]> {
-    const queued = await this.#holders.inBackend(key);
+  async #holdersOf(key: string, known: KeyRecord, isSeenFree: boolean): Promise<Holder[]> {
+    const queued = isSeenFree ? null : await this.#holders.inBackend(key);
     const state = this.#holders.areInStateStore ? known : (await this.records.read(key)).value;
     const parked = await this.#holders.amongSent(state?.sent ?? []);
     return queued === null ? parked : [...parked.filter(({ id }) => id !== queued.id), queued];
@@ -401,6 +473,18 @@ export class NextJobs {
     const body = wasSent ? { ...template.body, key: undefined } : template.body;
     await this.#recordEnd(newJobOf({ ...template, body }), { state: 'cancelled' });
     if (!wasSent) await this.#tracker.records.dequeued(id);
+  }
+
+  /** Fails a job whose push was accepted before its clash could be found. Returns its error. */
+  async failForClash(
+    { template }: Pick<NextJob, 'template'>,
+    { job }: Clash,
+    report: Report | undefined,
+  ): Promise<Error> {
+    const error = keyClash(template.body, job, template.queue);
+    await this.#recordEnd(newJobOf(template), { state: 'failed', error });
+    report?.({ event: 'timer.failed', id: template.body.id, error });
+    return error;
   }
 
   /** The job never held its key, so it ends without one. */

@@ -1,5 +1,5 @@
 // Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
-import { jobIn, type OnDuplicate } from '../../queue/index.js';
+import { clashes, jobIn, type NamedJob, type OnDuplicate } from '../../queue/index.js';
 import type { JobBody, QueueBackend, QueuedJob, StoredJob } from '../../contract/index.js';
 import type { Hold, Records, RecordView } from '../../state/index.js';
 import {
@@ -17,7 +17,7 @@ import { type NextJob, RESERVED_MS, type RunOfJob, type SentJob } from './key-re
 export interface Holder {
   readonly id: string;
   /** Null if the job cannot be decoded. */
-  readonly name: string | null;
+  readonly job: NamedJob | null;
   /** The application asked for tracking. */
   readonly isTracked: boolean;
   /** Null unless the job has a status, which may be a temporary one. Its value is null until that is created. */
@@ -105,6 +105,19 @@ export function ownerOf({ next, queued, sent = [] }: Contenders, policy: OnDupli
       (each) => each && !each.hasExpired && standingOf(each) === standing,
     ) ?? null;
   return first('live') ?? (policy === 'drop' ? first('stopping') : null);
+}
+
+/** Returns the job of an unrelated class that has the key, and that this job must therefore not replace or wait for. */
+export function clashAmong(job: NamedJob, { next, queued, sent = [] }: Contenders): Clash | undefined {
+  return [next, queued, ...sent].find(
+    (each): each is Clash => each != null && !each.hasExpired && mayStillRun(each) && clashes(job, each.job),
+  );
+}
+
+export type Clash = Holder & { readonly job: NamedJob };
+
+export function mayStillRun(holder: Holder): boolean {
+  return ['live', 'retrying'].includes(standingOf(holder));
 }
 
 /**

@@ -14,14 +14,10 @@ export function needsPlace(
   return limitsOf(connection.settings.limits, queue)?.perGroup?.ordered === true;
 }
 
-/** The serial with which a placed job is stored. Version 0.5.0 also counts from it to recognize the job's first run. */
-export const PLACED_SERIAL = 1;
-
 /** Moves the key of a job from its header to its body. */
 export function placedMessageOf(job: NewJob): NewJob {
   const body = { ...(JSON.parse(job.body) as JobBody), key: job.header.uniqueKey ?? undefined };
-  const encoded = encodeEnvelope(body, { ...job.header, uniqueKey: null });
-  return { ...job, body: encoded.body, header: { ...encoded.header, serial: PLACED_SERIAL } };
+  return { ...job, ...encodeEnvelope(body, { ...job.header, uniqueKey: null }) };
 }
 
 /** Whether the message of a keyed job was placed. */

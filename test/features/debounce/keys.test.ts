@@ -1,16 +1,26 @@
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
+import { DeferJobException, FailJobException } from '../../../lib/contract/index.js';
 import { Job } from '../../../lib/jobs/index.js';
 import { FeatureFixture, firedBy, memoryServers } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
-class OtherJob extends LabelledJob {}
-Job({ args: ['label', 'secret'] })(OtherJob);
+class ChildJob extends LabelledJob {}
+Job({ args: ['label', 'secret'], backoff: 0 })(ChildJob);
+
+class OtherJob {
+  constructor(readonly label: string) {}
+
+  handle(): void {}
+}
+Job({ args: ['label'] })(OtherJob);
 
 async function open() {
   const clock = { ms: Date.now(), now: () => clock.ms };
-  const fixture = new FeatureFixture(await memoryServers({ clock }), { jobs: [LabelledJob, OtherJob] });
+  const fixture = new FeatureFixture(await memoryServers({ clock }), {
+    jobs: [LabelledJob, ChildJob, OtherJob],
+  });
   onTestFinished(() => fixture.stop());
-  const push = (job: LabelledJob, key = 'order-41') =>
+  const push = (job: LabelledJob | OtherJob, key = 'order-41') =>
     fixture.queue.push(job, { debounce: { key, seconds: 1 } });
   const fire = (): Promise<string[]> => {
     clock.ms += 1_000;
@@ -19,10 +29,10 @@ async function open() {
   const drain = async (): Promise<void> => {
     while ((await fixture.queue.counts()).ready > 0) await fixture.worker().processNext(1);
   };
-  return { push, fire, drain, warn: vi.spyOn(fixture.connection.reporter, 'warn') };
+  return { fixture, push, fire, drain };
 }
 
-const NAMES_BOTH = [[expect.stringMatching(/LabelledJob.*OtherJob/)]];
+const CLASH = { code: 'INVALID_QUEUE_ARGUMENT' };
 
 it('keeps keys apart that differ only in a lone surrogate', async () => {
   const { push, fire } = await open();
@@ -30,26 +40,38 @@ it('keeps keys apart that differ only in a lone surrogate', async () => {
   expect(await fire()).toHaveLength(3);
 });
 
-it('warns once when a job of another class replaces a waiting job', async () => {
-  const { push, warn } = await open();
-  for (const label of ['a', 'b']) await push(new LabelledJob(label));
-  expect(warn).not.toHaveBeenCalled();
-  for (const job of [new OtherJob('c'), new LabelledJob('d'), new OtherJob('e')]) await push(job);
-  expect(warn.mock.calls).toEqual(NAMES_BOTH);
+it('rejects a push of another class while a job waits, is queued or runs, but not after its end', async () => {
+  const { fixture, push, fire, drain } = await open();
+  const errors: unknown[] = [];
+  const pushOther = () => push(new OtherJob('other')).catch((error: unknown) => errors.push(error));
+  fixture.handler = (_, { label }) => label === 'a' && pushOther();
+  await push(new LabelledJob('a'));
+  await pushOther().then(fire).then(pushOther).then(drain);
+  expect(errors).toMatchObject([CLASH, CLASH, CLASH]);
+  await pushOther().then(fire).then(drain);
+  expect(fixture.begun).toEqual(['a', 'other']);
 });
 
-it('warns when the two are pushed at the same time', async () => {
-  const { push, warn } = await open();
-  await Promise.all([new OtherJob('a'), new LabelledJob('b'), new OtherJob('c')].map((job) => push(job)));
-  expect(warn.mock.calls).toEqual(NAMES_BOTH);
+it('rejects only the other class among simultaneous pushes', async () => {
+  const { fixture, push, fire, drain } = await open();
+  const jobs = [new LabelledJob('a'), new OtherJob('b'), new ChildJob('c'), new OtherJob('d')];
+  const results = await Promise.allSettled(jobs.map((job) => push(job)));
+  const [accepted, rejected] = [{ status: 'fulfilled' }, { reason: CLASH }];
+  expect(results).toMatchObject([accepted, rejected, accepted, rejected]);
+  await fire().then(drain);
+  expect(fixture.begun).toEqual(['c']);
 });
 
-it('warns when a job of another class cancels a queued job, but not when it follows a finished one', async () => {
-  const { push, fire, drain, warn } = await open();
-  await push(new OtherJob('a')).then(fire).then(drain);
-  await push(new LabelledJob('b')).then(fire);
-  await push(new LabelledJob('c')).then(fire);
-  expect(warn).not.toHaveBeenCalled();
-  await push(new OtherJob('d')).then(fire);
-  expect(warn.mock.calls).toEqual(NAMES_BOTH);
+it('fails a job that would cancel a retried job of another class', async () => {
+  const { fixture, push, fire, drain } = await open();
+  fixture.handler = () => {
+    throw fixture.begun.length === 1 ? new FailJobException('No.') : new DeferJobException(60);
+  };
+  const retried = (await push(new LabelledJob('a'))) as string;
+  await fire().then(drain);
+  const id = await push(new OtherJob('b'));
+  await fixture.admin.failed.retry(retried);
+  await drain().then(fire).then(drain);
+  expect((await fixture.admin.failed.list()).jobs).toMatchObject([{ id, failure: { cause: 'fatal' } }]);
+  expect(await fixture.queue.job(retried).status()).toMatchObject({ state: 'waiting' });
 });

@@ -1,7 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import { Job } from '../../../lib/jobs/index.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, eventually } from '../../support/eventually.js';
@@ -18,11 +17,6 @@ const JOIN = { onDuplicate: 'join', track: true } as const;
 
 const push = ({ queue }: Pick<FeatureFixture, 'queue'>, label: string, options: PushOptions = {}) =>
   queue.push(job(label), { uniqueKey: 'k', ...options }) as Promise<string>;
-
-class Other {
-  handle() {}
-}
-Job()(Other);
 
 describe.for([
   ['in the backend', {}],
@@ -272,16 +266,6 @@ describe.for([
     await site.skip(61);
     expect(await site.runAll()).toEqual(['new']);
     expect(await batch.status()).toMatchObject({ pending: 0, cancelled: 1 });
-  });
-
-  it('warns once, with both names, when classes share a key', async () => {
-    const site = await open();
-    const warn = vi.spyOn(site.main.connection.reporter, 'warn');
-    await push(site, 'a');
-    await push(site, 'b');
-    expect(warn).not.toHaveBeenCalled();
-    for (const uniqueKey of ['k', 'k']) expect(await site.queue.push(new Other(), { uniqueKey })).toBeNull();
-    expect(warn.mock.calls).toEqual([[expect.stringMatching(/Other.*LabelledJob/)]]);
   });
 
   it('tells keys apart that differ only in a lone surrogate', async () => {

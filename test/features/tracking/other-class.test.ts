@@ -136,15 +136,6 @@ describe('a class', { tags: ['fast'] }, () => {
     ]);
   });
 
-  it('does not reach the job of another class that its push has joined', async () => {
-    const { queue } = await open();
-    const holder = await queue.push(new (named('payroll'))(), { uniqueKey: 'k' });
-    const id = await queue.push(new Export(), { uniqueKey: 'k', onDuplicate: 'join' });
-    expect(id).toBe(holder);
-    await expect(queue.job(id, Export).result()).rejects.toMatchObject({ code: 'UNKNOWN_JOB' });
-    expect(await queue.job(id).status()).toMatchObject({ name: 'payroll' });
-  });
-
   it('does not let a handle abort a running job of another class', async () => {
     const site = new Site(await memoryServers());
     const [started, finish] = [deferred(), deferred()];
