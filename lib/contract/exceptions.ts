@@ -182,13 +182,6 @@ export class ServerRefused extends QueueServerException {
   declare abortsTransaction?: boolean;
 }
 
-/** Whether a request needs a table or a permission that a deployment without its feature may lack. */
-export function isNotSetUp(error: unknown): boolean {
-  return (
-    error instanceof SchemaOutdatedException || (error instanceof ServerRefused && error.isForbidden === true)
-  );
-}
-
 /**
  * The request was sent, but the server did not respond. It may have been applied, so pushing again can create a
  * duplicate.

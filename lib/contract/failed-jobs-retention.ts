@@ -88,7 +88,7 @@ export function failedJobsOption(defaultCount: number): Schema<FailedJobsRetenti
 /** The `failedJobs` option of a durable backend. No number of failures deletes a job. */
 export const FAILED_JOBS = failedJobsOption(Infinity);
 
-/** Validates the `failedJobs` option of a custom backend. `what` begins the error message, such as "memory()". */
+/** Validates the `failedJobs` option. `what` begins the error message, such as "memory()". */
 export function failedJobsRetention(
   option: FailedJobsOption | undefined,
   what: string,

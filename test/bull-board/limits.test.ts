@@ -6,11 +6,11 @@ import {
   InvalidQueueArgumentException,
   Job,
   memory,
-  newHeader,
   provideJobs,
   Sensitive,
   sync,
 } from '../../lib/index.js';
+import { newHeader } from '../../lib/contract/index.js';
 import { Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
 import { bullBoardQueues } from '../../lib/bull-board.js';
 import { mentions } from '../support/mentions.js';

@@ -11,9 +11,9 @@ const names = (title) => ['names.test', '-t', title];
 export const BREAKS = [
   {
     name: 'a renamed export',
-    replace: [/\bMAX_FAILED_SCAN\b/g, 'MAX_SCAN'],
+    replace: [/\bisIsolatedProcess\b/g, 'isChildProcess'],
     check: names('exported values'),
-    evidence: 'MAX_FAILED_SCAN',
+    evidence: 'isIsolatedProcess',
   },
   {
     name: 'a renamed type',

@@ -5,8 +5,8 @@ import { codeBlocks, matches, withoutCodeBlocks } from '../docs/pages.js';
 import { UPGRADE_STEPS } from './upgrade-steps.js';
 import { previousRelease } from './versions.js';
 
-/** These pages describe the code, or earlier releases. */
-const NOT_IN_MANUAL = /^(internals\/|upgrading\.md)/;
+/** These pages describe the code or earlier releases, or list every export without showing its use. */
+const NOT_IN_MANUAL = /^(internals\/|upgrading\.md|reference\/api\.md)/;
 
 export function page(path: string): string {
   return readFileSync(join(previousRelease.source, path), 'utf8');

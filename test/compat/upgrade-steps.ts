@@ -11,6 +11,7 @@ interface UpgradeStep {
 }
 
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
+  { step: 'Remove the type argument of RedisOptions<PasswordFunction> and SqlOptions<PasswordFunction>.' },
   {
     step: "Keep MikroORM's schema diff away from the queue's tables.",
     edits: [

@@ -50,7 +50,7 @@ export const MAX_FAILED_SCAN = 1_000;
  * A backend that keeps failed jobs. Declared by `capabilities.failedJobs`.
  *
  * With `scan`, the failed jobs of each queue can only be read from the oldest. Every call then has a `queue`, `limit` is at
- * most `MAX_FAILED_SCAN`, and there are no cursors. Otherwise an id is enough, and `queue` is ignored.
+ * most 1,000, and there are no cursors. Otherwise an id is enough, and `queue` is ignored.
  */
 export interface FailedJobsBackend extends QueueBackend {
   /** Returns one page of the failed jobs. */

@@ -30,10 +30,6 @@ import { stateCases } from './state.cases.js';
 import { staleCases } from './stale.cases.js';
 import { versionCases } from './versions.cases.js';
 
-export type { ConformanceHarness, Facility, OpenedStore, OpenOptions, RawItem } from './harness.js';
-export { type ConformanceCase, type Needs, unmetNeeds } from './conformance-case.js';
-export { malformedKinds, type MalformedKind } from './fixtures.js';
-
 /** Every guarantee of the backend contract. */
 export const conformanceCases: readonly ConformanceCase[] = [
   ...nameCases,

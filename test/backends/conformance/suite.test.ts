@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { afterAll, expect, test, vi } from 'vitest';
-import { conformanceCases, malformedKinds, planConformance } from '../../../lib/testing.js';
+import { malformedKinds, planConformance } from '../../../lib/testing.js';
+import { conformanceCases } from '../../../lib/testing/conformance/index.js';
 import { runInSession } from '../../../lib/testing/conformance/conformance-case.js';
 import { memoryHarness } from '../../support/conformance/memory-harness.js';
 import { silentlySkipped } from '../../support/conformance/run-conformance.js';

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { conformanceCases, planConformance } from '../../../lib/testing.js';
+import { planConformance } from '../../../lib/testing.js';
+import { conformanceCases } from '../../../lib/testing/conformance/index.js';
 import { syncHarness } from '../../support/conformance/sync-harness.js';
 
 const { applicable, inapplicable } = planConformance(syncHarness);

@@ -1,11 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import {
-  conformanceCases,
-  type ConformanceHarness,
-  type Facility,
-  planConformance,
-  unmetNeeds,
-} from '../../../lib/testing.js';
+import { type ConformanceHarness, type Facility, planConformance } from '../../../lib/testing.js';
+import { unmetNeeds } from '../../../lib/testing/conformance/conformance-case.js';
+import { conformanceCases } from '../../../lib/testing/conformance/index.js';
 import { DEADLINE_MS } from '../eventually.js';
 
 export interface RunConformanceOptions {

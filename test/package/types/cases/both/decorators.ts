@@ -145,7 +145,7 @@ export class WrongAsyncBackoff {
   handle(): void {}
 }
 
-export function firstDelay(backoff: Backoff | JobOptions['backoff']): number {
+export function firstDelay(backoff: Backoff | JobOptions['backoff']): number | PromiseLike<number> {
   return typeof backoff === 'function' ? backoff(1, null, {}) : 0;
 }
 

@@ -2,7 +2,6 @@ import type { ClearableQueue, QueueAdmin } from '@kinetis/nestjs-queue';
 
 export async function deleting(clearable: ClearableQueue, admin: QueueAdmin): Promise<void> {
   await clearable.clear('mail', { state: 'delayed', olderThanSeconds: 60 });
-  await Promise.all(['mail', 'reports'].map(clearable.clear.bind(clearable)));
   // @ts-expect-error Reserved jobs cannot be cleared.
   await clearable.clear('mail', { state: 'reserved' });
   // @ts-expect-error The option is olderThanSeconds.

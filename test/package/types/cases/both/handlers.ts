@@ -6,6 +6,7 @@ import {
   type JobEntry,
   JobHandler,
   type JobInstance,
+  type JobResult,
   OnJobFailed,
   provideJobs,
   provideSchedules,
@@ -175,6 +176,5 @@ export const handles = (entry: PushEntry, { job: scheduled }: ScheduleOptions | 
   ('job' in entry ? entry.job : entry).handle(),
   scheduled.handle(),
 ];
-export const tracked = <J extends JobInstance>(
-  type: JobClass<J>,
-): TrackedJob<Awaited<ReturnType<J['handle']>>> => queue.job('id', type);
+export const tracked = <J extends JobInstance>(type: JobClass<J>): TrackedJob<JobResult<J>> =>
+  queue.job('id', type);
