@@ -72,7 +72,7 @@ export interface FindOptions {
  *
  * A push joins the current transaction of MikroORM or nestjs-cls on the queue's database, unless it has `transaction: null`.
  *
- * If a push throws `InvalidQueueArgumentException` or `UnserializableJobException`, nothing was sent. After any other
+ * If a push throws `InvalidQueueArgumentException` or `UnserializableJobException`, nothing was stored. After any other
  * error the job may have been stored, unless the message says that it was not.
  *
  * @publicApi
@@ -93,7 +93,7 @@ export class Queue {
     return this.connection.name;
   }
 
-  /** Stores a job and returns its id. If another job in the queue has its unique key, `onDuplicate` decides. */
+  /** Stores a job and returns its id. If another job in the queue has its unique key, `onDuplicate` decides. It throws if that job has another class. */
   push<J extends InferredJob, const O extends PushOptions = Record<never, never>, Use extends Usage = 'call'>(
     job: J | ByUsage<Use, PushableJob>,
     options?: O,

@@ -97,7 +97,7 @@ export class QueueNotConsumableException extends QueueException {
 }
 
 /**
- * An argument or option of a method is invalid. Nothing was serialized or sent.
+ * An argument or option of a method is invalid, or a job of another class has the key of a push. Nothing was stored.
  *
  * @publicApi
  */

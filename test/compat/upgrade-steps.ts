@@ -13,6 +13,9 @@ interface UpgradeStep {
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
   { step: 'Remove the type argument of RedisOptions<PasswordFunction> and SqlOptions<PasswordFunction>.' },
   {
+    step: 'Give unrelated job classes of one queue different unique keys and debounce keys, or a common parent job.',
+  },
+  {
     step: "Keep MikroORM's schema diff away from the queue's tables.",
     edits: [
       {
