@@ -1,6 +1,12 @@
 // The application's code. It does what the plan of each job says, and writes that into the ledger.
 import { UnrecoverableError } from '../../lib/bullmq.js';
-import { DeferJobException, defineJob, FailJobException, type JobDelivery } from '../../lib/index.js';
+import {
+  DeferJobException,
+  defineJob,
+  FailJobException,
+  Job as asJob,
+  type JobDelivery,
+} from '../../lib/index.js';
 import { clock, EPOCH, type Process, sleep } from './clock.js';
 import { broken, type Job, type Ledger, type Run } from './ledger.js';
 import { type Code, type StepPlan, STRANGER, VOCABULARY } from './plan.js';
@@ -32,8 +38,13 @@ export class Handlers {
     const { timeoutSeconds, hasDefaultDeadline, encryptionKeys } = ledger.settings;
     const { deadlineSeconds = hasDefaultDeadline ? undefined : 7_200 } = ledger.settings;
     const sensitive = encryptionKeys && ['secret'];
-    const define = (name: string, hasSteps: boolean) =>
-      defineJob(name, { timeoutSeconds, sensitive, ...(hasSteps && { steps: { deadlineSeconds } }) });
+    // The classes share their keys, which needs a common parent.
+    class Parent extends defineJob('parent', { sensitive }) {}
+    const define = (name: string, hasSteps: boolean) => {
+      class Child extends Parent {}
+      asJob({ name, args: ['data'], timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) })(Child);
+      return Child;
+    };
     const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
     this.classes = {
       old,

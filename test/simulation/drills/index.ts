@@ -2,6 +2,7 @@ import { Random } from '../../support/random.js';
 import { type Plan, VOCABULARY } from '../plan.js';
 import { repeaters, trees } from './bullmq.js';
 import { calendars } from './calendars.js';
+import { clashes } from './clashes.js';
 import { blockers, deploys, namesakes } from './deploys.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
@@ -24,6 +25,7 @@ export const DRILLS = {
   inboxes,
   stuckRows,
   changingRows,
+  clashes,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */
