@@ -66,35 +66,47 @@ const BEHAVIOURS = {
 
 export type Behaviour = keyof typeof BEHAVIOURS;
 
+/** Only the classes of one parent job can share keys. Old releases want a handler. */
+@Job()
+export class KeyedJob {
+  handle(..._: unknown[]): unknown {
+    return undefined;
+  }
+}
+
 /** A retry waits until the test promotes it. */
 @Job({ maxAttempts: 3, backoff: 3_600 })
-export class Step {
+export class Step extends KeyedJob {
   constructor(
     readonly label: string,
     readonly behaviour: Behaviour,
     readonly date: Date,
     readonly data: unknown,
-  ) {}
+  ) {
+    super();
+  }
 
   @Handle()
-  handle(delivery: JobDelivery): Promise<unknown> {
+  override handle(delivery: JobDelivery): Promise<unknown> {
     return run(this, delivery);
   }
 }
 
 /** It has the default backoff. */
 @Job({ maxAttempts: 3 })
-export class SecretStep {
+export class SecretStep extends KeyedJob {
   constructor(
     readonly label: string,
     readonly behaviour: Behaviour,
     readonly date: Date,
     readonly data: unknown,
     @Sensitive() readonly token: string,
-  ) {}
+  ) {
+    super();
+  }
 
   @Handle()
-  handle(delivery: JobDelivery): Promise<unknown> {
+  override handle(delivery: JobDelivery): Promise<unknown> {
     return run(this, delivery, { token: this.token });
   }
 }
@@ -104,16 +116,18 @@ export const isInterrupted = (queue: string): boolean =>
 
 /** A job for the worker that is killed. The next worker takes it over without a backoff. */
 @Job({ maxAttempts: 100, backoff: 0 })
-export class InterruptedStep {
+export class InterruptedStep extends KeyedJob {
   constructor(
     readonly label: string,
     readonly behaviour: Behaviour,
     readonly date: Date,
     readonly data: unknown,
-  ) {}
+  ) {
+    super();
+  }
 
   @Handle()
-  handle(delivery: JobDelivery): Promise<unknown> {
+  override handle(delivery: JobDelivery): Promise<unknown> {
     return run(this, delivery);
   }
 }

@@ -2,7 +2,7 @@
 import { FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { report } from './channel.js';
 import { isCrashing } from './connections.js';
-import { type Behaviour, isInterrupted, isFixed, Step } from './features.module.js';
+import { type Behaviour, isInterrupted, isFixed, KeyedJob, Step } from './features.module.js';
 import { EXACT_VALUE, PAYLOAD, SECRET_VALUE } from './payload.js';
 
 /** All succeed in a worker that is fixed. Only `throw` is retried. `fail-then-hang` hangs in the worker that is killed. */
@@ -30,16 +30,18 @@ export type Planned =
   | { readonly messageOf: Planned };
 
 @Job({ steps: true, maxAttempts: 100, backoff: 0 })
-export class Workflow {
+export class Workflow extends KeyedJob {
   constructor(
     readonly plan: unknown,
     readonly date: Date,
     readonly data: unknown,
-  ) {}
+  ) {
+    super();
+  }
 
   /** Returns the values of the steps. */
   @Handle()
-  async handle(delivery: JobDelivery): Promise<unknown[]> {
+  override async handle(delivery: JobDelivery): Promise<unknown[]> {
     const values: unknown[] = [];
     for (const planned of this.plan as Planned[]) values.push((await take(planned, this, delivery)) ?? null);
     return values;

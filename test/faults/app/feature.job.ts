@@ -22,13 +22,19 @@ export const FEATURE_JOB_OPTIONS = {
 
 let runs = 0;
 
+/** Only the classes of one parent job can share keys. */
+@Job()
+class KeyedJob {}
+
 /**
  * Records its runs, and returns the name of the run. It ignores its signal, as a handler may. It has enough attempts for any
  * fault, and its own lease, because a claim on RabbitMQ would otherwise last for 30 seconds.
  */
 @Job(FEATURE_JOB_OPTIONS)
-export class FeatureJob {
-  constructor(readonly plan: string) {}
+export class FeatureJob extends KeyedJob {
+  constructor(readonly plan: string) {
+    super();
+  }
 
   static of(plan: FeaturePlan): FeatureJob {
     return new FeatureJob(JSON.stringify(plan));
@@ -66,8 +72,10 @@ export class FeatureJob {
 
 /** Runs its plan in two steps, and sleeps between them. */
 @Job({ ...FEATURE_JOB_OPTIONS, steps: true })
-export class SteppedJob {
-  constructor(readonly plan: string) {}
+export class SteppedJob extends KeyedJob {
+  constructor(readonly plan: string) {
+    super();
+  }
 
   @Handle()
   async handle(
