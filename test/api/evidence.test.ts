@@ -278,7 +278,7 @@ test('while the server rejects writes, a job, a backlog and the page of the work
   });
   const { reasons } = (await staged.admin.explain(id)).job;
   expect(reasons.map(({ code }) => code)).toEqual(['server', 'next']);
-  expect(await staged.admin.diagnose()).toMatchObject([{ mend: 'add a disk' }]);
+  expect(await staged.admin.diagnose()).toMatchObject([{ cause: 'server', mend: 'add a disk' }]);
   expect(await pagesOf(staged)('?page=workers')).toContain('is full');
 });
 

@@ -91,7 +91,7 @@ export async function checkedExplanation(
   };
 }
 
-/** The causes of `diagnose()` are a released union, so a server's fault can only change the texts. */
+/** Replaces the causes that blame the workers, if a server is at fault. */
 export async function checkedBacklogs(
   connection: QueueConnection,
   backlogs: QueueFinding[],
@@ -107,6 +107,6 @@ export async function checkedBacklogs(
       return { ...backlog, mend: `first check the lock in the database. Otherwise, ${backlog.mend}` };
     const { action: _, ...finding } = backlog;
     const message = `has ready jobs that wait. ${describeFault(fault)}`;
-    return blamesWorkers(backlog) ? { ...finding, message, mend: fault.mend } : backlog;
+    return blamesWorkers(backlog) ? { ...finding, cause: 'server', message, mend: fault.mend } : backlog;
   });
 }

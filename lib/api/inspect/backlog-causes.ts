@@ -19,7 +19,7 @@ import { limitCause, limitHolding, QUEUE_PAUSE_KEY, type ReachedLimit } from './
 /** Why the jobs of one queue wait. The level is `ok` while that needs no action, as for a backlog that is draining. */
 export interface QueueFinding extends Finding {
   readonly queue: string;
-  readonly cause: 'paused' | 'no-worker' | 'limit' | 'workers-busy' | 'slow-fetch';
+  readonly cause: 'paused' | 'no-worker' | 'limit' | 'workers-busy' | 'slow-fetch' | 'server';
   /** The command that `mend` ends with. */
   readonly action?: FindingAction;
   /** @internal */
