@@ -16,8 +16,7 @@ class Remark {
   handle(): void {}
 }
 
-// Earlier versions of this suite checked `v` only on harnesses with `storeRaw`. Other backends must keep passing.
-const versionCase = topic('versions', { facilities: ['storeRaw'] });
+const versionCase = topic('versions');
 
 function expectVersion2(job: QueuedJob, when: string): void {
   expectSame(
@@ -60,9 +59,13 @@ export const versionCases = [
     }
     expectVersion2(await session.take(), 'of the last job');
   }),
-  versionCase('a job that requires an unknown feature is requeued, not delivered', async (session) => {
-    await session.storeRaw(rawItem({ v: 2 }, { requires: ['futureFeature'] }));
-    expectSame(await session.available(5), [], 'the deliveries');
-    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'a job for a newer worker');
-  }),
+  versionCase(
+    'a job that requires an unknown feature is requeued, not delivered',
+    { facilities: ['storeRaw'] },
+    async (session) => {
+      await session.storeRaw(rawItem({ v: 2 }, { requires: ['futureFeature'] }));
+      expectSame(await session.available(5), [], 'the deliveries');
+      await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'a job for a newer worker');
+    },
+  ),
 ];
