@@ -8,6 +8,7 @@ import {
 } from '../contract/index.js';
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { CAUSE } from '../internal/format.js';
+import { orUndefined } from '../internal/or-undefined.js';
 import { REDACTED } from '../jobs/index.js';
 
 /** The limits of a stored error, in characters. */
@@ -183,15 +184,7 @@ type Clean = (text: string) => string;
 
 /** Reads a property of any value. A getter or a proxy that throws counts as a missing property. */
 function read(value: unknown, key: string): unknown {
-  return attempt(() => (value as Record<string, unknown> | null | undefined)?.[key]);
-}
-
-function attempt<T>(work: () => T): T | undefined {
-  try {
-    return work();
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => (value as Record<string, unknown> | null | undefined)?.[key]);
 }
 
 /** Returns a property that is a non-empty string. */
@@ -202,12 +195,14 @@ function textAt(value: unknown, key: string): string | undefined {
 
 /** The first read of a stack joins the error's name and message, which may never end for nested arrays. */
 function isLongList(value: unknown): boolean {
-  return attempt(() => Array.isArray(value) && (value.length > 1_000 || value.some(Array.isArray))) === true;
+  return (
+    orUndefined(() => Array.isArray(value) && (value.length > 1_000 || value.some(Array.isArray))) === true
+  );
 }
 
 /** Also recognizes errors from another realm, such as a `vm` context or Jest's sandbox. */
 function isError(value: unknown): boolean {
-  return types.isNativeError(value) || attempt(() => value instanceof Error) === true;
+  return types.isNativeError(value) || orUndefined(() => value instanceof Error) === true;
 }
 
 function isObject(value: unknown): value is object {
@@ -232,8 +227,9 @@ function messageOfThrown(thrown: unknown, clean: Clean): string {
     if (seen.has(value) || seen.size === MAX_VALUES) return;
     const isCause = seen.size > 0;
     seen.add(value);
-    const nested = attempt(() => nestedIn(value).filter((each) => each !== undefined && each !== null)) ?? [];
-    let text = attempt(() => ownText(value, nested.length > 0, isCause, clean)) ?? '(unreadable)';
+    const nested =
+      orUndefined(() => nestedIn(value).filter((each) => each !== undefined && each !== null)) ?? [];
+    let text = orUndefined(() => ownText(value, nested.length > 0, isCause, clean)) ?? '(unreadable)';
     if (isCause && isError(value)) text = `${clean(nameOfThrown(value))}: ${text}`;
     // The message of a stored error already ends with its causes.
     if (text !== '' && !parts.at(-1)?.endsWith(CAUSE + text)) parts.push(text);
@@ -292,7 +288,7 @@ function ownText(value: unknown, hasNested: boolean, isCause: boolean, clean: Cl
 function describeObject(value: object, isCause: boolean): string {
   if (Array.isArray(value) || ArrayBuffer.isView(value)) return '';
   // A cause may be plain data, such as a URL with a password.
-  const text = isCause ? undefined : attempt(() => String(value));
+  const text = isCause ? undefined : orUndefined(() => String(value));
   if (text !== undefined && !text.startsWith('[object ')) return text;
   const keys = Object.keys(value).filter((key) => FIELD_NAME.test(key));
   const fields = keys.length === 0 ? '' : ` (fields: ${keys.slice(0, MAX_KEYS).join(', ')})`;

@@ -176,10 +176,9 @@ export class Records<Value> {
   async tryUpdate<Next extends Value | null | undefined>(
     id: string,
     change: (value: Value | null, view: RecordView<Value>) => Next,
-    known?: StateView,
   ): Promise<{ written: Next; view: RecordView<Value> }> {
     const decision = (seen: RecordView<Value>) => change(seen.value, seen);
-    const { facts, view } = await this.decide(id, decision, (next) => next, known);
+    const { facts, view } = await this.decide(id, decision, (next) => next);
     return { written: facts, view };
   }
 

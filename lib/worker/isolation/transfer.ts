@@ -4,6 +4,7 @@ import { types } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
 import * as nest from '@nestjs/common';
 import * as contract from '../../contract/index.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 import { cleanText, type Redact } from '../../queue/index.js';
 
 /** The result of `pack()`, which a channel can send. Channels use JSON, because that is faster for their usual messages. */
@@ -213,12 +214,4 @@ function emptyError({ own, known }: ErrorMark): Error {
   const Own =
     own === Known.name ? Known : Object.defineProperty(class extends Known {}, 'name', { value: own });
   return Reflect.construct(Error, [], Own);
-}
-
-function orUndefined<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }
