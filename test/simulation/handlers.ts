@@ -43,7 +43,7 @@ export class Handlers {
     const define = (name: string, hasSteps: boolean) => {
       class Child extends Parent {}
       asJob({ name, args: ['data'], timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) })(Child);
-      return Child;
+      return Object.defineProperty(Child, 'name', { value: name });
     };
     const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
     this.classes = {
