@@ -117,7 +117,7 @@ export class Connections {
   }
 
   /**
-   * Links the connections whose state store is `holder`, which then reports the schema that they need. This also opens the
+   * Links the connections whose state store is `holder`, which then checks the permissions that they need. This also opens the
    * connection of the holder's own state store, whose warnings go to `warn`.
    */
   async linkUsersOf(holder: QueueConnection, warn?: Warn): Promise<void> {

@@ -44,7 +44,7 @@ describe.runIf(isTested('memory'))('failed jobs (memory)', () => {
 
 describeOnEachDatabase('failed jobs', (driver) => {
   suite(async (failedJobs) =>
-    openBackend({ connection: (await databaseAt(1, driver)).connection, failedJobs }),
+    openBackend({ connection: (await databaseAt(3, driver)).connection, failedJobs }),
   );
 });
 

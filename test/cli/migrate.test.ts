@@ -121,7 +121,7 @@ test('--check prints JSON', { tags: ['fast'] }, async () => {
     code: 1,
     connection: 'default',
     present: 0,
-    needed: 1,
+    needed: 3,
     isCurrent: false,
   });
 });

@@ -75,7 +75,7 @@ describe.runIf(isTested('sqlite'))('a state store on another connection', () => 
     }
   });
 
-  test('needs the second migration, which doctor names and migrate --check notices', async () => {
+  test('needs its migrations, which doctor names and migrate --check notices', async () => {
     const env = { ...(await sqliteStore()).env, ...(await unmigratedState()) };
     const { code, about } = await findingsOf(env);
     expect([code, about(TOPIC)]).toMatchObject([
@@ -84,10 +84,8 @@ describe.runIf(isTested('sqlite'))('a state store on another connection', () => 
     ]);
     const check = ['migrate', '--check', '--connection=state'];
     expect((await commandLine(check, { env })).code).toBe(1);
-    expect((await commandLine(check, { env: { ...env, QUEUE_STATE_STORE: '' } })).code).toBe(0);
     const doctor = ['doctor', '--connection=state'];
     expect((await commandLine(doctor, { env })).code).toBe(1);
-    expect((await commandLine(doctor, { env: { ...env, QUEUE_STATE_STORE: '' } })).code).toBe(0);
     expect((await commandLine(['migrate'], { env })).err).toMatch(mentions('--connection=state'));
     await commandLine(['migrate', '--connection=state'], { env });
     expect((await findingsOf(env)).about(TOPIC)).toMatchObject([{ level: 'ok' }]);

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -223,9 +222,10 @@ describe('if the store is not found', () => {
 
   test('a database without the state table still works', { tags: ['fast'] }, async () => {
     const file = await temporaryFile();
-    new Database(file).exec(readFileSync('migrations/sqlite/0001_kinetis_queue.sql', 'utf8')).close();
     const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: file };
-    for (const line of ['stats', 'doctor', 'job search', 'clear --queue=mail --force', 'failed retry --all'])
+    await commandLine(['migrate'], { env });
+    new Database(file).exec('drop table kinetis_queue_state_records').close();
+    for (const line of ['stats', 'job search', 'clear --queue=mail --force', 'failed retry --all'])
       expect({ line, ...(await commandLine(line.split(' '), { env })) }).toMatchObject({ line, code: 0 });
   });
 });

@@ -291,9 +291,7 @@ describe('one stored name for different queues', () => {
 
   it('is not checked in an outbox that lacks the table, which keeps working', async () => {
     const { common, shop } = await threeDatabases();
-    new Sqlite(common.file)
-      .exec('drop table common_state_records; delete from common_schema where version > 1')
-      .close();
+    new Sqlite(common.file).exec('drop table common_state_records').close();
     const app = await application(shop({ outbox: 'db' }));
     const ran: number[] = [];
     app.client.handle(Invoice, ({ data }) => void ran.push(data));

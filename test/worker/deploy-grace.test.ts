@@ -115,19 +115,17 @@ test.each([
   await fixture.push('a');
   const workers: QueueWorker[] = [];
   const { postponements, seconds } = await untilFailed((n) => (workers[n % count] ??= fixture.worker()));
-  // A worker of 0.5.0 fails the job if it finds 20 rounds.
   for (const { at, delaySeconds, rounds } of postponements)
     expect(rounds).toBeLessThanOrEqual(Math.max(1, (at + delaySeconds) / 30 + 0.5));
   expect(seconds).toBeGreaterThanOrEqual(590);
   expect(seconds).toBeLessThan(900);
 });
 
-test('a grace of one round is not stored before it has passed', async () => {
+test('the mark of a postponed job does not use up a grace of one round', async () => {
   const { fixture, untilFailed } = fixtureWithClock();
   await fixture.push('a');
   const worker = fixture.worker({ schemaGraceSeconds: 30 });
-  const { postponements } = await untilFailed(() => worker);
-  expect(new Set(postponements.map(({ rounds }) => rounds))).toEqual(new Set([0]));
+  expect((await untilFailed(() => worker)).seconds).toBeGreaterThanOrEqual(29);
 });
 
 test('the time in which no worker fetches a due job does not use up its grace', async () => {

@@ -114,8 +114,7 @@ export function runFilterNotes({ worker, appVersion }: JobFilter): string[] {
   if (worker === undefined && appVersion === undefined) return [];
   return [
     "A filter by worker or version matches only a job's latest run. Without `track: true`, it finds only the jobs that " +
-      'failed permanently, and the running jobs that a monitored worker has reported. It misses parked jobs, and may ' +
-      'miss the jobs that ran on Kinetis Queue 0.4.0 or older.',
+      'failed permanently, and the running jobs that a monitored worker has reported. It misses parked jobs.',
   ];
 }
 

@@ -31,8 +31,8 @@ export function startNotes({ starts, dropped, mayHaveGaps }: JobStartHistory): s
     dropped > 0 &&
       `Only the last ${starts.length} starts are kept, which leaves out ${formatCount(dropped)}.`,
     mayHaveGaps &&
-      'Some starts may be missing. That happens if a delivery never reached the state store, if the job had left the ' +
-        'history, or if Kinetis Queue 0.4.0 or older ran or retried it.',
+      'Some starts may be missing. That happens if a delivery never reached the state store, or if the job had left ' +
+        'the history.',
     starts.some(({ outcome }) => outcome === 'lease-lost') &&
       'A lease is lost when its worker does not renew it, for example because its event loop is blocked, it cannot ' +
         "reach the server, or its process has ended. The handler may still have finished. That worker's " +

@@ -14,7 +14,6 @@ const DEATH_HEADERS = [
   'errorStack',
   'failedAt',
   'failedRun',
-  'failedRunAt',
 ];
 
 const CAUSES: Readonly<Record<FailureCause, true>> = {
@@ -74,7 +73,6 @@ export function deadHeaders(
     errorStack: stack === null ? undefined : truncated(stack, 16_384),
     failedAt: death.failedAt.toISOString(),
     failedRun: death.run && JSON.stringify(death.run),
-    failedRunAt: death.run && death.failedAt.toISOString(),
   };
 }
 
@@ -97,9 +95,7 @@ function without(names: readonly string[], headers: MessageHeaders): MessageHead
 export function failedJobIn(queue: string, workQueue: string, message: Message): StoredFailedJob {
   const { headers } = receivedContent(message);
   const { id, failure, failedAt } = readDeath(headers, workQueue);
-  // If version 0.4.0 retried the job and failed it again, these headers describe an earlier failure.
-  const { failedRun, failedRunAt } = (headers ?? {}) as MessageHeaders;
-  const run = failedRunAt === failedAt?.toISOString() ? parseJobRun(failedRun) : undefined;
+  const run = parseJobRun((headers as MessageHeaders | undefined)?.['failedRun']);
   return {
     id: id ?? contentHash(message),
     queue,

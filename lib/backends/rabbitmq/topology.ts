@@ -98,7 +98,7 @@ export function deadLetterTo(
   };
 }
 
-/** This queue is classic in every setup, because released processes declare it that way. */
+/** This queue is classic in every setup, because it may exist already, and its type cannot change. */
 export function deadQueue({ queuePrefix }: RabbitMqSettings, queue: string): QueueDeclaration {
   return durableQueue(deadQueueName(workQueueName(queuePrefix, queue)), 'classic');
 }

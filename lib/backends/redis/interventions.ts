@@ -14,13 +14,10 @@ type Reply = [
   paused: number,
   pausedAt: Buffer | null,
   stored: Buffer | null,
-  applied: Buffer | null,
   override: Buffer | null,
+  overriddenAt: Buffer | null,
   ...timers: [group: Buffer, since: number | null, until: Buffer][],
 ];
-
-/** See scripts/override-limits.lua. */
-const OVERRIDE_TIME = /^\{("\w+":)(\d+),\1/;
 
 export async function readInterventions(
   keyspace: Keyspace,
@@ -28,11 +25,10 @@ export async function readInterventions(
   own: LimitSettings | undefined,
 ): Promise<Interventions> {
   const reply = await keyspace.run<Reply>('interventions', queue, [MAX_PAUSED_GROUPS]);
-  const [time, paused, pausedAt, stored, applied, overridden, ...timers] = reply;
+  const [time, paused, pausedAt, stored, overridden, overriddenAt, ...timers] = reply;
   const now = Number(time);
-  const configured = parseLimits(stored && String(stored)) ?? own ?? parseLimits(applied && String(applied));
+  const configured = parseLimits(stored && String(stored)) ?? own;
   const override = parseOverride(overridden && String(overridden));
-  const overriddenAt = OVERRIDE_TIME.exec(String(overridden))?.[2];
   const hasLimits = configured !== undefined || override !== null;
   return {
     pauses: [
@@ -43,6 +39,6 @@ export async function readInterventions(
         )
         .filter(({ group }) => group !== null || hasLimits),
     ],
-    override: activeOverride(override, configured, overriddenAt ? Number(overriddenAt) : null, now),
+    override: activeOverride(override, configured, overriddenAt && Number(overriddenAt), now),
   };
 }

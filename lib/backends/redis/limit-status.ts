@@ -19,7 +19,6 @@ type Row = [name: Buffer, jobs: Buffer, running: number, holds: number, fullAt: 
 type Reply = [
   now: Buffer,
   stored: Buffer | null,
-  applied: Buffer | null,
   override: Buffer | null,
   endlessTimers: Buffer[],
   groups: number,
@@ -37,9 +36,9 @@ export async function readLimitStatus(
 ): Promise<LimitStatus> {
   const args = only === undefined ? [largest, MAX_PAUSED_GROUPS, ENDLESS_FROM] : [0, 0, ENDLESS_FROM, only];
   const reply = await keyspace.run<Reply>('limitStatus', queue, args);
-  const [time, stored, applied, overridden, timers, groups, queueRow, ...rows] = reply;
+  const [time, stored, overridden, timers, groups, queueRow, ...rows] = reply;
   const now = Number(time);
-  const configured = parseLimits(stored && String(stored)) ?? own ?? parseLimits(applied && String(applied));
+  const configured = parseLimits(stored && String(stored)) ?? own;
   const override = parseOverride(overridden && String(overridden));
   const limits = withOverride(configured, override) ?? null;
   const pausedGroups = timers.flatMap((timer) => /^pause:(.+)/s.exec(String(timer))?.[1] ?? []);

@@ -18,7 +18,7 @@ import {
 import { utf8Text } from '../../internal/utf8.js';
 import { isTrue } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { decodeGroup, encodeGroup, GROUP_READY, GROUP_TIMED, timedMs } from './groups/group-row.js';
+import { decodeGroup, encodeGroup, GROUP_READY, groupedDueAt, timedMs } from './groups/group-row.js';
 import { withRowVersion } from './inbox/failed-rows.js';
 import { readStoredStack } from './stored-stack.js';
 
@@ -174,7 +174,7 @@ export function standingOf(row: SqlRow) {
   const [stored, storedDueAt] = [Number(row['state']), Number(row['due_at'])];
   const isGrouped = stored === 2 && storedDueAt >= GROUP_READY;
   const isWaiting = isGrouped ? row['token'] === null : stored !== 2;
-  const dueAt = isGrouped ? storedDueAt - GROUP_TIMED : storedDueAt;
+  const dueAt = isGrouped ? groupedDueAt(storedDueAt) : storedDueAt;
   const isReady = stored === 0 || dueAt <= Number(row['now']);
   const state: JobState = isReady ? 'ready' : isWaiting ? 'delayed' : 'reserved';
   return { state, dueAt, isGrouped, isWaiting };

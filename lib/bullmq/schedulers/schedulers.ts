@@ -341,7 +341,6 @@ async function jsonOf(
   const { id: key, repeat } = entry.label.scheduler;
   const { first } = await schedules.upcomingOf(name, state);
   const { startAt, since } = newestPlan(state);
-  // Only a Worker of this version records that a job has started.
   const latest = latestOf(state);
   const status = latest && (await binding.statuses.read(latest.id)).value;
   const waiting = status && status.startedAt === undefined ? latest : undefined;

@@ -66,7 +66,7 @@ export const doctorCommand = command({
     ];
     const add = async (topic: string, checking: Promise<Finding[]>) =>
       findings.push(...(await orFinding(topic, checking, observeSeconds)));
-    // A server that holds state needs more tables and permissions. A later check reports an invalid store.
+    // A server that holds state needs more permissions. A later check reports an invalid store.
     await connections.linkUsersOf(connection, warn).catch(() => undefined);
     if (connection.stateStoreName !== null)
       await connections.openStateStore(connection, warn).catch(() => undefined);

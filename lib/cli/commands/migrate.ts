@@ -23,7 +23,7 @@ export const migrateCommand = command({
     sql: { ...SWITCH, flag: 'sql', summary: 'Change nothing, and print the pending SQL statements.' },
   },
   async run({ check, sql }, context) {
-    const { terminal, connections } = context;
+    const { terminal } = context;
     if (check && sql) throw usageError('--check and --sql cannot be used together.');
     const target = await connectionWithTables(context);
     const { name: connection, backend } = target;
@@ -32,7 +32,6 @@ export const migrateCommand = command({
         `There is nothing to migrate, because the ${backend.driver} backend of the connection "${connection}" has no tables.`,
       );
     }
-    if (check || sql) await connections.linkUsersOf(target);
     const { present, needed, statements } = await backend.schemaState();
     await warnOfOtherTables(target, terminal);
     if (sql) {

@@ -6,7 +6,7 @@ import type { QueueBackend } from '../queue-backend.js';
 export interface Pause {
   /** Null for the whole queue. */
   readonly group: string | null;
-  /** A repeated or extended pause keeps its first time. Null if it is unknown, because version 0.4.0 stored few such times. */
+  /** A repeated or extended pause keeps its first time. Null if that was not stored. */
   readonly since: Date | null;
   /** Null if it lasts until a resume. */
   readonly until: Date | null;

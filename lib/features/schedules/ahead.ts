@@ -1,5 +1,5 @@
 // A BullMQ scheduler pushes its next job ahead of the due time, as a delayed job. The plan's `startAt` then moves to the
-// following due time. So the timers of every version leave that job's time alone, and go on if nobody pushes ahead again.
+// following due time. So the timers leave that job's time alone, and go on if nobody pushes ahead again.
 import { canBrowse } from '../../contract/index.js';
 import { newJobOf } from '../../state/index.js';
 import { cancelStatus, removeCancelled, type Tracker, waitForWorker } from '../tracking/index.js';

@@ -91,7 +91,7 @@ export interface ScheduleState {
   /** The latest jobs, which `overlap` checks. The last one is the newest. */
   readonly jobIds: readonly string[];
   readonly lastRunAt: number | null;
-  /** The latest firings, oldest first. They are only displayed, and a record of version 0.2.0 has none. */
+  /** The latest firings, oldest first. They are only displayed. */
   readonly firings?: readonly Firing[];
   /** Read it with `droppedIn()`. */
   readonly dropped?: Dropped | undefined;
@@ -143,7 +143,15 @@ export type ScheduleView = RecordView<ScheduleState>;
 
 /** A record's id is the schedule's name. An unreadable one is listed with an error, and `isReplaceable()` protects it. */
 export function scheduleRecordType(kind: string): RecordType<ScheduleState> {
-  return { kind, schema: STATE, keepsUnreadable: false, storage: storageOf };
+  return { kind, schema: STATE, keepsUnreadable: false, loaded: withFirings, storage: storageOf };
+}
+
+/** A record of version 0.2.0 has no list of firings, but tells its latest one. */
+function withFirings(state: ScheduleState): ScheduleState {
+  const id = state.jobIds.at(-1);
+  return state.firings || id === undefined
+    ? state
+    : { ...state, firings: [{ id, at: state.lastRunAt ?? 0 }] };
 }
 
 /** Returns null if the record is absent, and throws if it is corrupt. */

@@ -65,12 +65,10 @@ export class ScheduleRuns {
 
   /** Newest first. */
   async list(name: string, schedule: ScheduleState): Promise<ScheduleRun[]> {
-    const { firings = [], jobIds, lastRunAt, pending } = schedule;
+    const { firings = [], lastRunAt, pending } = schedule;
     if (lastRunAt === null && firings.length === 0) return [];
     const outcomes = (await this.#outcomes.read(name)).value ?? [];
-    // A record of version 0.2.0 has only its latest firing.
-    const last = jobIds.slice(-1).map((id) => ({ id, at: lastRunAt ?? 0 }));
-    const all = new Map<string, Firing>([...outcomes, ...last, ...firings].map((each) => [each.id, each]));
+    const all = new Map<string, Firing>([...outcomes, ...firings].map((each) => [each.id, each]));
     const runOf = async ({ id, at, failure }: Firing): Promise<ScheduleRun> => {
       const kept =
         outcomes.find((each) => each.id === id) ?? (failure && { state: 'failed' as const, ...failure });

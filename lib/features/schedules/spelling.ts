@@ -39,8 +39,7 @@ function fieldsOf(cron: string): { readonly field: Field; readonly items: readon
 
 /**
  * Rewrites what other schedulers accept and the parser does not, such as `@DAILY`, `MON, WED` and `SAT-SUN`. The result is
- * stored, so that workers of every version can read it. A pattern that the parser accepts stays as it is, because a
- * changed pattern restarts its schedule.
+ * stored. A pattern that the parser accepts stays as it is, because a changed pattern restarts its schedule.
  */
 export function standardPattern(cron: string): string {
   const trimmed = cron.trim();

@@ -29,8 +29,7 @@ export function expiryOf(
   const { isUnstarted, extraSeconds } = marksOf(header);
   // Without `freeDeferral`, the backend does not store the marks.
   if (freeDeferral && !isUnstarted) return null;
-  // Version 0.2.0 fired a stored schedule without renewing the due time.
-  return Math.max(dueAt, body.schedule?.at ?? 0) + (expiresInSeconds + extraSeconds) * 1_000;
+  return dueAt + (expiresInSeconds + extraSeconds) * 1_000;
 }
 
 /** Call it after the `beforeRun` hooks, which may wait, and which know of the attempts of a duplicate message. */

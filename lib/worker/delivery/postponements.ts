@@ -111,7 +111,10 @@ export class Postponements {
     const isWholeRound = !capabilities.freeDeferral || (seen === null && this.#cannotFollow(job));
     const wantedSeconds = isWholeRound ? ROUND_SECONDS : this.#delaySeconds(waitedSeconds);
     const delaySeconds = Math.min(wantedSeconds, capabilities.maxReleaseDelaySeconds);
-    const nextRounds = isWholeRound ? rounds + 1 : Math.max(rounds, this.#roundsOf(waitedSeconds));
+    // The first round is stored at once, so that lists show the job as postponed.
+    const nextRounds = isWholeRound
+      ? rounds + 1
+      : Math.max(rounds, Math.floor(waitedSeconds / ROUND_SECONDS), 1);
     this.#remember(job, { at: now, serial, rounds: nextRounds, runs, waitedSeconds, delaySeconds });
     return {
       action: 'postpone',
@@ -152,12 +155,6 @@ export class Postponements {
   /** If the memory is full, or workers keep restarting, each delivery looks like the first. Only whole rounds end the grace then. */
   #cannotFollow({ header: { serial, attempts, deferrals } }: QueuedJob): boolean {
     return this.#seen.size >= MAX_REMEMBERED || serial > 2 * (attempts + deferrals) + MANY_TRANSITIONS;
-  }
-
-  /** One round marks the job as postponed in lists. It is left out if a worker of 0.5.0 would read it as the whole grace. */
-  #roundsOf(waitedSeconds: number): number {
-    const mark = this.#options.schemaGraceSeconds > ROUND_SECONDS ? 1 : 0;
-    return Math.max(Math.floor(waitedSeconds / ROUND_SECONDS), mark);
   }
 
   #delaySeconds(waitedSeconds: number): number {

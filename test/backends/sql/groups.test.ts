@@ -66,26 +66,15 @@ async function racePushesAgainstLastAcks(driver: ServerDriver | null, rounds: nu
 }
 
 describeOnEachDatabase('groups on SQL', (driver) => {
-  it.each([1, 2])('need a migration from version %i, which plain jobs do without', async (version) => {
+  it.each([1, 2])('need a migration from version %i, which keeps the jobs', async (version) => {
     const { backend, open, connection } = await setUp(driver, undefined, version);
     const limited = await open({ limits: { mail: ONE_AT_A_TIME } });
-    const [plain, removed] = [newJob(), newJob()];
-    await backend.connect();
-    await backend.store([plain, removed]);
-    expect(await backend.removeJob('mail', removed.id)).toBe(true);
-    expect(await backend.promoteJob('mail', plain.id)).toBe(false);
-    expect((await backend.listJobs({ queue: 'mail', state: 'ready', limit: 5 })).jobs).toHaveLength(1);
-    expect(await backend.clear('other')).toBe(0);
-    expect(await backend.limitStatus('mail', 5)).toMatchObject({ limits: null, groups: 0 });
-
-    const chain = newJob({ header: { v: 2 }, body: JSON.stringify({ chain: [{ group: 'a' }] }) });
-    for (const job of [jobOf('a'), jobOf('a', { delaySeconds: 5 }), chain]) {
-      await expect(backend.store([job])).rejects.toBeInstanceOf(SchemaOutdatedException);
-    }
+    await backend.store([newJob()]);
+    await expect(backend.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
+    await expect(backend.store([jobOf('a')])).rejects.toBeInstanceOf(SchemaOutdatedException);
     await expect(backend.pauseFor('mail', 'a', 1)).rejects.toBeInstanceOf(SchemaOutdatedException);
-    await expect(limited.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
-    expect(await limited.schemaState()).toMatchObject({ present: version, needed: 3 });
-    expect(await limited.diagnose()).toMatchObject([{ topic: 'schema', level: 'problem' }]);
+    expect(await backend.schemaState()).toMatchObject({ present: version, needed: 3 });
+    expect(await backend.diagnose()).toMatchObject([{ topic: 'schema', level: 'problem' }]);
 
     // A connection that was opened before the migration finds the groups without a restart.
     await migrateSqlQueue(connection);

@@ -94,7 +94,7 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
     const { ended } = await (await inbox.connect([Note])).workers.start();
     expect(await ended).toMatchObject({
       exitCode: 64,
-      error: { code: 'SCHEMA_OUTDATED', message: expect.stringMatching(/inbox.*kinetis-queue migrate/) },
+      error: { code: 'SCHEMA_OUTDATED', message: expect.stringMatching(/kinetis-queue migrate.*inbox/) },
     });
 
     const app = await inbox.work(

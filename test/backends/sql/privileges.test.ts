@@ -171,14 +171,12 @@ describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
     expect((await granted(driver)).versions).toEqual([3, 3]);
   });
 
-  it('let a worker that migrates at every start stay on version 1, until it needs the state store', async () => {
+  it('let a worker migrate at every start, as long as no migration is pending', async () => {
     const { backendOf, connectionOf, undoMigration } = await granted(driver);
     expect(await migrateSqlQueue(connectionOf('worker'))).toBe(3);
     await undoMigration();
-    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(1);
     const backend = await backendOf('worker');
-    await backend.connect();
-    await expect(backend.stateStore().connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
+    await expect(backend.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
     await expectRefused('migrate', backend.migrate());
   });
 

@@ -26,8 +26,8 @@ function stopClock(): (ms: number) => void {
 
 describeOnEachDatabase('a reserve of several queues', (driver) => {
   /** `next()` acks the previous batch and reserves in the same tick, as a busy worker does. */
-  async function opened(version = 1) {
-    const { connection, execute } = await databaseAt(version, driver);
+  async function opened() {
+    const { connection, execute } = await databaseAt(3, driver);
     const [backend, other] = await Promise.all([openBackend({ connection }), openBackend({ connection })]);
     await backend.connect();
     let running: readonly ReservedItem[] = [];
@@ -83,7 +83,7 @@ describeOnEachDatabase('a reserve of several queues', (driver) => {
     ['delayed', { delaySeconds: 3_600 }, "due_at = 1 where queue = 'high'"],
     ['grouped', { group: 'tenant' }, null],
   ])('finds a %s job of an earlier queue within 50 ms during a backlog', async (_, fields, change) => {
-    const { other, execute, next } = await opened(3);
+    const { other, execute, next } = await opened();
     await other.store(jobsOn('low', 20));
     const advance = stopClock();
     const reserveFor = async (ms: number): Promise<string[]> => {
@@ -101,7 +101,7 @@ describeOnEachDatabase('a reserve of several queues', (driver) => {
   });
 
   it('keeps the order when several queues have grouped jobs', async () => {
-    const { other, next } = await opened(3);
+    const { other, next } = await opened();
     const grouped = (queue: string): NewJob => ({ ...newJob({ queue }), group: 'tenant' });
     await other.store([grouped('high'), newJob({ queue: 'middle' }), grouped('low')]);
     expect(await next(5, ['low', 'middle', 'high'])).toEqual(['low', 'middle', 'high']);
@@ -179,7 +179,7 @@ describe.runIf(isTested('postgres'))('a busy worker on PostgreSQL', () => {
 
 describeOnEachDatabase('idlePollSeconds', (driver) => {
   it('is how long an idle worker waits', async () => {
-    const { connection } = await databaseAt(1, driver);
+    const { connection } = await databaseAt(3, driver);
     const backend = await openBackend({ connection, idlePollSeconds: 30, notify: false });
     await backend.reserve(QUEUES, 1);
     stopTimers();
@@ -203,7 +203,7 @@ describeOnEachDatabase('a large push of similar jobs', (driver) => {
     );
 
   it('keeps their order, headers and bodies', async () => {
-    const backend = await openBackend({ connection: (await databaseAt(1, driver)).connection });
+    const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
     const jobs = similar(0);
     expect(await backend.store(jobs)).toEqual(jobs.map(() => ({ status: 'applied' })));
     expect(await backend.reserve([fields.queue], 200)).toMatchObject(
@@ -212,7 +212,7 @@ describeOnEachDatabase('a large push of similar jobs', (driver) => {
   });
 
   it('delays all of them', async () => {
-    const backend = await openBackend({ connection: (await databaseAt(1, driver)).connection });
+    const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
     const jobs = similar(3_600);
     await backend.store(jobs);
     expect(await backend.count(fields.queue)).toMatchObject({ ready: 0, delayed: jobs.length });

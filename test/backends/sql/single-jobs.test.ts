@@ -22,7 +22,7 @@ async function openShop(driver: ServerDriver | null) {
 
 describeOnEachDatabase('single jobs', (driver) => {
   it('are found, rescheduled and cleared in the tables of version 1', async () => {
-    const backend = await openBackend({ connection: (await databaseAt(1, driver)).connection });
+    const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
     const job = newJob({ uniqueKey: KEY });
     await backend.store([job]);
     expect(await backend.rescheduleJob('mail', job.id, HOUR)).toBe(true);
@@ -56,7 +56,7 @@ describeOnEachDatabase('single jobs', (driver) => {
   });
 
   it('wake a waiting worker when they are rescheduled for now', async () => {
-    const { connection } = await databaseAt(1, driver);
+    const { connection } = await databaseAt(3, driver);
     const backend = await openBackend({ connection, idlePollSeconds: 600 });
     const job = newJob(HOUR);
     await backend.store([job]);

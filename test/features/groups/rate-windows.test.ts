@@ -193,7 +193,11 @@ describe.runIf(isTested('memory'))('a rate without a burst', () => {
     const { records } = new StoredLimits(connection);
     const { limits } = await admin.limits('default');
     expect(limits).toEqual({ rate: { ...TEN, burst: 2, pace: expect.any(Object) } });
-    const of040 = { override: { rate: { ...TEN, burst: 2 } }, pacedRate: limits.rate };
+    const of040 = {
+      override: { rate: { ...TEN, burst: 2 } },
+      pacedRate: limits.rate,
+      overriddenAt: undefined,
+    };
     await records.update('default', (stored) => ({ ...stored, ...of040 }));
     expect((await admin.limits('default')).limits).toEqual(limits);
     await admin.setLimits('default', of040.override);

@@ -1,6 +1,5 @@
 import Sqlite from 'better-sqlite3';
 import mysql from 'mysql2/promise';
-import { readFileSync } from 'node:fs';
 import { Client } from 'pg';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed, type FeatureOptions, type NewJob } from '../../../lib/contract/index.js';
@@ -35,13 +34,10 @@ const SITES = [
 
 type Site = (typeof SITES)[number];
 
-/** SQLite gets only the first migration, which is all that an outbox needs. */
 async function newDatabase(name: Site[0]): Promise<SqlConnectionOptions> {
   if (name !== 'sqlite') return newQueueDatabase(driverNamed(name === 'postgres' ? 'postgresql' : name));
   const file = await temporaryFile();
-  const db = new Sqlite(file);
-  db.pragma('journal_mode = wal');
-  db.exec(readFileSync('migrations/sqlite/0001_kinetis_queue.sql', 'utf8')).close();
+  await migrateSqlQueue({ driver: 'sqlite', file });
   return { driver: 'sqlite', file };
 }
 

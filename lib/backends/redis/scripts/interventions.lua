@@ -1,14 +1,13 @@
 -- Reads the pauses and the override of a queue.
 -- KEYS: paused, pause-time, limits, timers
 -- ARGV: how many paused groups are wanted.
--- Result: now in ms; a number above 0 if the queue is paused; the start of that pause (see pause.lua), the stored limits,
--- those that version 0.2.0 applied last and the override (each may be nil); and for each pause in `timers` its group, its
--- start or nil, and its end.
--- @include now, pause-times
-local mark_length = redis.call('STRLEN', PAUSED)
+-- Result: now in ms; a number above 0 if the queue is paused; the start of that pause, the stored limits, the override and
+-- its time (each may be nil); and for each pause in `timers` its group, its start or nil, and its end.
+-- @include now, override, override-time, pause-times
+local override = redis.call('HGET', LIMITS, 'override')
 local answer = {
-  ms(now), mark_length, mark_length > 1 and redis.call('HGET', PAUSE_TIME, 'since'),
-  redis.call('HGET', LIMITS, 'stored'), redis.call('HGET', LIMITS, 'applied'), redis.call('HGET', LIMITS, 'override'),
+  ms(now), redis.call('STRLEN', PAUSED), redis.call('HGET', PAUSE_TIME, 'since'), stored_limits(), override,
+  override_time(override),
 }
 local function add(group)
   local ends_at = pause_end(group)

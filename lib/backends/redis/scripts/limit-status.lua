@@ -2,17 +2,16 @@
 -- KEYS: running, limits, timers, group-running, group-permits, group-sizes
 -- ARGV: how many of the largest groups are wanted, how many paused ones, the time from which a pause is endless, and
 -- optionally the only group that is wanted.
--- Result: now in ms, the stored limits, those that version 0.2.0 applied last and the override (each may be nil), the endless
--- timers, the number of groups, and a row for the queue and for each group: the name, the jobs, the running jobs, the holds,
--- and the times of rate and pause.
--- @include now, groups, timers
+-- Result: now in ms, the stored limits and the override (each may be nil), the endless timers, the number of groups, and a
+-- row for the queue and for each group: the name, the jobs, the running jobs, the holds, and the times of rate and pause.
+-- @include now, groups, override, timers
 local function row(group, jobs, running, holds)
   return { group, jobs, running, holds, string.format('%.17g', timer('rate', group)), ms(timer('pause', group)) }
 end
 
 local running = redis.call('HLEN', GROUP_RUNNING)
 local answer = {
-  ms(now), redis.call('HGET', LIMITS, 'stored'), redis.call('HGET', LIMITS, 'applied'), redis.call('HGET', LIMITS, 'override'),
+  ms(now), stored_limits(), redis.call('HGET', LIMITS, 'override'),
   redis.call('ZRANGEBYSCORE', TIMERS, ARGV[3], '+inf', 'LIMIT', 0, ARGV[2]), redis.call('ZCARD', GROUP_SIZES),
   row('', 0, running + redis.call('HLEN', RUNNING), 0),
 }

@@ -3,7 +3,7 @@
 -- KEYS: prioritized, limits, timers
 -- ARGV: the fields as JSON, or empty to remove the override.
 -- @types-first
--- @include now, override, when-full
+-- @include now, override, override-time, when-full
 local function is_same(a, b)
   if type(a) ~= 'table' or type(b) ~= 'table' then return a == b end
   for name in pairs(a) do if b[name] == nil then return false end end
@@ -11,14 +11,8 @@ local function is_same(a, b)
   return true
 end
 
--- The time is stored as an earlier value of the first field, as in {"rate":<time>,"rate":null}. JSON parsers keep the last
--- value. Version 0.5.0 reads the time from there, and data of version 0.4.0 has none.
-local function with_time(json)
-  return (string.gsub(json, '^{("%a+":)', '{%1' .. string.format('%.0f', math.floor(now)) .. ',%1'))
-end
-
 run_when_full()
-local earlier, stored = redis.call('HGET', LIMITS, 'override'), redis.call('HGET', LIMITS, 'stored')
+local earlier, stored = redis.call('HGET', LIMITS, 'override'), stored_limits()
 local override = ARGV[1] ~= '' and cjson.encode(merge_fields(cjson.decode(earlier or '{}'), cjson.decode(ARGV[1])))
 if is_same(override and cjson.decode(override), earlier and cjson.decode(earlier)) then return end
 if override then
@@ -27,6 +21,6 @@ else
   redis.call('HDEL', LIMITS, 'override', 'changed-at')
 end
 if override or stored then redis.call('HSET', LIMITS, 'changed-at', ms(math.floor(now))) end
-if not with_override(stored or redis.call('HGET', LIMITS, 'applied'), override).rate then redis.call('ZREM', TIMERS, 'rate:') end
+if not with_override(stored, override).rate then redis.call('ZREM', TIMERS, 'rate:') end
 -- The next reserves look at the waiting groups again; see parts/stored-limits.lua.
 if redis.call('HEXISTS', LIMITS, 'has-groups') == 1 then redis.call('HSET', LIMITS, 'sweep', '+inf', 'sweep-permits', '-') end

@@ -1,7 +1,6 @@
 -- Pauses a queue, unless it is paused. The removal comes first so that the script also runs on a full server; see
 -- parts/when-full.lua.
--- The time has its own key, because the documented ACL does not allow GET. It counts only while `paused` is longer than
--- the 1 that version 0.4.0 wrote, because a resume by that version left the time behind.
+-- The time has its own key, because the documented ACL does not allow GET.
 -- KEYS: paused, pause-time
 -- ARGV: none.
 -- @include now

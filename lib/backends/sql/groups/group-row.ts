@@ -1,12 +1,30 @@
-import { latestFullAt, nextStartAt, type Rate, startsAllowed } from '../../../contract/index.js';
+// The rows of the table of groups. It also holds the settings of each queue, in rows whose `queue` no queue can have and whose
+// `group_name` is the queue. Only this file knows what the columns of each kind of row mean.
+//
+// | Row of       | `queue`     | `turn`  | `full_at`   | `paused_until` | `held_by` | `last_turn` | `limits` |
+// | ------------ | ----------- | ------- | ----------- | -------------- | --------- | ----------- | -------- |
+// | A group      | Its queue   | `turn`  | `fullAt`    | `pausedUntil`  | `heldBy`  | `pausedAt`  |          |
+// | A queue      | The queue   | `turn`  | `fullAt`    | `pausedUntil`  | `holders` | `lastTurn`  |          |
+// | Its limits   | Empty       | Version | `changedAt` | `expiresAt`    |           |             | JSON     |
+// | Its override | `override/` |         | Its time    |                |           |             | JSON     |
+// | Its pause    | `pause/`    |         |             | `pausedUntil`  |           | `pausedAt`  |          |
+import {
+  latestFullAt,
+  nextStartAt,
+  type Override,
+  parseOverride,
+  type Rate,
+  startsAllowed,
+  type VersionedLimits,
+} from '../../../contract/index.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 
 /**
- * A grouped job has state 2, and one of these is added to its `due_at`. Version 0.1.0 took it for a job whose lease never
- * ends, and so never touched it (ADR 0042). Statements have them as `kinetis_group_ready()` and `kinetis_group_timed()`.
+ * A grouped job has state 2, and one of these is added to its `due_at`. That lets the probe of a plain reserve find grouped
+ * jobs in the index that it reads anyway (ADR 0042). Statements have them as `kinetis_group_ready()` and `kinetis_group_timed()`.
  */
 export const GROUP_READY = 2e15;
-export const GROUP_TIMED = 4e15;
+const GROUP_TIMED = 4e15;
 
 /** About 30,000 years. A longer time would leave its range. */
 const LONGEST_MS = 1e15;
@@ -14,6 +32,11 @@ const LONGEST_MS = 1e15;
 /** Returns the milliseconds that a statement must add to the clock for the delay or the lease of a grouped job. */
 export function timedMs(ms: number): number {
   return GROUP_TIMED + Math.min(ms, LONGEST_MS);
+}
+
+/** Returns when the delay or the lease of a grouped job ends. That time is negative if the job is ready. */
+export function groupedDueAt(stored: unknown): number {
+  return Number(stored) - GROUP_TIMED;
 }
 
 /** Returns the name that is stored. It is ASCII without spaces, so no encoding or collation can change or merge names. */
@@ -38,13 +61,69 @@ export interface GroupRow {
   /** The state of the rate. See `startsAllowed()`. */
   fullAt: number;
   pausedUntil: number;
-  /**
-   * The start of the pause, or null if it is unknown. It is stored in `last_turn`, which only the queue's own row needs.
-   * That is 0 in data of version 0.4.0.
-   */
+  /** The start of a group's pause, or null if it is unknown, as in data of version 0.4.0. */
   pausedAt: number | null;
   /** The id of the last job that started in an ordered group. It holds the group for as long as it exists. */
   heldBy: string | null;
+}
+
+export interface QueueRow extends GroupRow {
+  /** The highest turn that a group has been given. */
+  lastTurn: number;
+  /** The `seq` of each reserved job without a group. It is null if the jobs were not counted, and on MySQL. */
+  readonly holders: number[] | null;
+  /** Version 0.2.0 stored the limits here. They stay until they have a row of their own. */
+  readonly limits: string | null;
+}
+
+/** The values of the column `queue` for the rows with settings. `snapshot` has the first two as well. */
+export const SETTINGS = { limits: '', override: 'override/', pause: 'pause/' } as const;
+
+/** A row as the statement `save` takes it. */
+export type Columns = readonly [
+  groupName: string,
+  dueAt: number,
+  turn: number,
+  fullAt: number,
+  pausedUntil: number,
+  heldBy: string | null,
+  lastTurn: number,
+  limits: string | null,
+];
+
+export function columnsOf(row: GroupRow & Partial<QueueRow>): Columns {
+  const { name, dueAt, turn, fullAt, pausedUntil, holders, lastTurn, limits = null } = row;
+  const heldBy = holders ? JSON.stringify(holders) : row.heldBy;
+  return [name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn ?? row.pausedAt ?? 0, limits];
+}
+
+export function limitsColumns(queue: string, stored: VersionedLimits): Columns {
+  return [queue, 0, stored.version, stored.changedAt, stored.expiresAt, null, 0, stored.limits];
+}
+
+export function overrideColumns(queue: string, override: Override, overriddenAt: number): Columns {
+  return [queue, 0, 0, overriddenAt, 0, null, 0, JSON.stringify(override)];
+}
+
+/** Reads the queue's own row and its settings from the result of `snapshot`. */
+export function queueRowsOf(row: SqlRow) {
+  const numberOf = (column: string): number => Number(row[column] ?? 0);
+  const savedLimits = textOrNull(row['saved_limits']);
+  const own: QueueRow = {
+    ...groupRowOf(WHOLE_QUEUE, row),
+    pausedAt: null,
+    lastTurn: numberOf('last_turn'),
+    holders: row['holders'] ? (JSON.parse(String(row['holders'])) as number[]) : null,
+    limits: savedLimits === null ? textOrNull(row['limits']) : null,
+  };
+  const stored: VersionedLimits = {
+    version: numberOf('saved_turn'),
+    limits: savedLimits ?? own.limits,
+    changedAt: numberOf('saved_full_at'),
+    expiresAt: numberOf('saved_paused_until'),
+  };
+  const override = parseOverride(textOrNull(row['override_limits']));
+  return { own, stored, override, overriddenAt: numberOf('override_full_at') };
 }
 
 /** A column that is null or absent reads as it does for a new group. */
@@ -56,7 +135,7 @@ export function groupRowOf(name: string, row: SqlRow | null): GroupRow {
     turn: numberOf('turn'),
     fullAt: numberOf('full_at'),
     pausedUntil: numberOf('paused_until'),
-    pausedAt: numberOf('paused_at') || null,
+    pausedAt: numberOf('last_turn') || null,
     heldBy: textOrNull(row?.['held_by']),
   };
 }

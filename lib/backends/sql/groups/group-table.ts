@@ -5,7 +5,6 @@ import {
   latestFullAt,
   MAX_PAUSED_GROUPS,
   type Override,
-  parseOverride,
   type Rate,
   type VersionedLimits,
 } from '../../../contract/index.js';
@@ -21,19 +20,20 @@ import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import { inLockingTransaction } from '../transactions/own-transaction.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
-import { bounded, type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
-
-export interface QueueRow extends GroupRow {
-  /** The highest turn that a group has been given. */
-  lastTurn: number;
-  /** A copy of the stored limits, as JSON. Data of version 0.2.0 has only this copy. */
-  limits: string | null;
-  /**
-   * The `seq` of each reserved job without a group. It is stored as JSON in place of `heldBy`, and is null if the jobs were
-   * not counted, and on MySQL.
-   */
-  readonly holders: number[] | null;
-}
+import {
+  bounded,
+  type Columns,
+  columnsOf,
+  type GroupRow,
+  groupRowOf,
+  limitsColumns,
+  numberOrNull,
+  overrideColumns,
+  type QueueRow,
+  queueRowsOf,
+  SETTINGS,
+  WHOLE_QUEUE,
+} from './group-row.js';
 
 /** What the limits of the whole queue allowed when its row had `lastTurn`. */
 interface Allowance {
@@ -132,26 +132,12 @@ export class GroupTable {
     const counts = Number(countsRunning);
     const statement = probesLock && this.#dialect.name === 'mysql' ? 'snapshotProbing' : 'snapshot';
     const row = (await first(this.#session, this.#sql[statement], { queue: this.#queue, counts })) ?? {};
-    const own: QueueRow = {
-      ...groupRowOf(WHOLE_QUEUE, row),
-      lastTurn: Number(row['last_turn'] ?? 0),
-      limits: textOrNull(row['limits']),
-      holders: row['holders'] ? (JSON.parse(String(row['holders'])) as number[]) : null,
-    };
-    const stored: VersionedLimits = {
-      version: Number(row['version'] ?? 0),
-      limits: textOrNull(row['stored_limits']),
-      changedAt: Number(row['changed_at'] ?? 0),
-      expiresAt: Number(row['expires_at'] ?? 0),
-    };
+    const rows = queueRowsOf(row);
     return {
       now: Number(row['now']),
-      own,
-      stored,
-      override: parseOverride(textOrNull(row['override_limits'])),
-      overriddenAt: Number(row['overridden_at'] ?? 0),
+      ...rows,
       hasOwnRow: row['turn'] !== null,
-      running: (own.holders?.length ?? 0) + Number(row['others_running'] ?? 0),
+      running: (rows.own.holders?.length ?? 0) + Number(row['others_running'] ?? 0),
       storedHolders: numberOrNull(row['stored_holders']),
       isLocked: isTrue(row['is_locked']),
       isPaused: isTrue(row['paused']),
@@ -258,49 +244,40 @@ export class GroupTable {
     });
   }
 
-  /** The limits are a row that is named after the queue and belongs to no queue. */
-  saveLimits({ version, limits, changedAt, expiresAt }: VersionedLimits): Promise<void> {
-    const table = new GroupTable(this.#session, this.#dialect, '');
-    if (limits === null) return table.drop([this.#queue]);
-    const row = {
-      ...groupRowOf(this.#queue, null),
-      turn: version,
-      fullAt: changedAt,
-      pausedUntil: expiresAt,
-    };
-    return table.save([{ ...row, limits }]);
+  saveLimits(stored: VersionedLimits): Promise<void> {
+    const table = this.#settings('limits');
+    if (stored.limits === null) return table.drop([this.#queue]);
+    return table.#save([limitsColumns(this.#queue, stored)]);
   }
 
-  /** The override is a row like that of `saveLimits()`, under another name that no queue can have. */
   async saveOverride(override: Override | null, now: number): Promise<void> {
-    const queue = this.#queue;
-    const table = new GroupTable(this.#session, this.#dialect, 'override/');
+    const [queue, table] = [this.#queue, this.#settings('override')];
     await run(this.#session, override ? this.#sql.markOverride : this.#sql.unmarkOverride, { queue });
-    if (override === null) return table.drop([queue]);
-    return table.save([{ ...groupRowOf(queue, null), fullAt: now, limits: JSON.stringify(override) }]);
+    return override === null ? table.drop([queue]) : table.#save([overrideColumns(queue, override, now)]);
+  }
+
+  #settings(kind: keyof typeof SETTINGS): GroupTable {
+    return new GroupTable(this.#session, this.#dialect, SETTINGS[kind]);
   }
 
   async pauseFor(name: string, seconds: number): Promise<void> {
     const { now, own } = await this.snapshot();
     const row = name === WHOLE_QUEUE ? own : await this.find(name);
     if (row.pausedUntil <= now) row.pausedAt = now;
-    else if (row === own) row.pausedAt = await this.findPauseStart(own);
+    else if (row === own) row.pausedAt = await this.findPauseStart();
     row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
-    if (row === own) await this.#savePauseStart(own);
+    if (row === own) await this.#savePause(own);
     else row.dueAt = Math.max(row.dueAt, row.pausedUntil);
     await this.save([row]);
   }
 
-  /** The queue's own row has no column left for the start of its timed pause, so that has a row like the override. */
-  #savePauseStart({ pausedAt, pausedUntil }: GroupRow): Promise<void> {
-    const table = new GroupTable(this.#session, this.#dialect, 'pause/');
-    return table.save([{ ...groupRowOf(this.#queue, null), pausedAt, pausedUntil }]);
+  #savePause({ pausedAt, pausedUntil }: GroupRow): Promise<void> {
+    return this.#settings('pause').save([{ ...groupRowOf(this.#queue, null), pausedAt, pausedUntil }]);
   }
 
-  /** Returns null if the stored start belongs to another pause. Version 0.4.0 stored no start for its pauses. */
-  async findPauseStart(own: QueueRow): Promise<number | null> {
-    const row = await new GroupTable(this.#session, this.#dialect, 'pause/').find(this.#queue);
-    return row.pausedUntil === own.pausedUntil ? row.pausedAt : null;
+  /** Returns the start of the queue's latest timed pause, or null if it is unknown. */
+  async findPauseStart(): Promise<number | null> {
+    return (await this.#settings('pause').find(this.#queue)).pausedAt;
   }
 
   async find(name: string): Promise<GroupRow> {
@@ -308,23 +285,13 @@ export class GroupTable {
     return groupRowOf(name, await first(this.#session, this.#sql.findGroup, values));
   }
 
-  async save(rows: readonly (GroupRow & Partial<QueueRow>)[]): Promise<void> {
+  save(rows: readonly (GroupRow | QueueRow)[]): Promise<void> {
+    return this.#save(rows.map(columnsOf));
+  }
+
+  async #save(rows: readonly Columns[]): Promise<void> {
     if (rows.length === 0) return;
-    const lists = rows.map((row) => {
-      const {
-        name,
-        dueAt,
-        turn,
-        fullAt,
-        pausedUntil,
-        holders,
-        lastTurn = row.pausedAt ?? 0,
-        limits = null,
-      } = row;
-      const heldBy = holders ? JSON.stringify(holders) : row.heldBy;
-      return [name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn, limits];
-    });
-    await run(this.#session, this.#sql.save, { queue: this.#queue, given: JSON.stringify(lists) });
+    await run(this.#session, this.#sql.save, { queue: this.#queue, given: JSON.stringify(rows) });
   }
 
   async drop(groups: readonly string[]): Promise<void> {

@@ -20,11 +20,8 @@ import type { GroupTable, Snapshot } from './group-table.js';
 const MOST_COUNTED = 100_000;
 
 /** `listed` is the queue's entry in the options of this connection. */
-export function configuredLimits(
-  { stored, own }: Snapshot,
-  listed?: LimitSettings,
-): LimitSettings | undefined {
-  return parseLimits(stored.limits) ?? listed ?? parseLimits(own.limits);
+export function configuredLimits({ stored }: Snapshot, listed?: LimitSettings): LimitSettings | undefined {
+  return parseLimits(stored.limits) ?? listed;
 }
 
 export async function readLimitStatus(
@@ -63,7 +60,7 @@ export async function readInterventions(
   const groups = hasGroups ? await table.pausedGroups(now) : [];
   return {
     pauses: [
-      ...(hasTimedPause ? activePause(null, await table.findPauseStart(own), own.pausedUntil, now) : []),
+      ...(hasTimedPause ? activePause(null, await table.findPauseStart(), own.pausedUntil, now) : []),
       ...groups.flatMap((row) => activePause(decodeGroup(row.name), row.pausedAt, row.pausedUntil, now)),
     ],
     override: activeOverride(override, configured, overriddenAt, now),

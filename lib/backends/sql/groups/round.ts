@@ -4,7 +4,6 @@ import {
   type ChunkRequest,
   ChunkTurns,
   type LimitSettings,
-  NO_LIMITS,
   type Override,
   parseLimits,
   proposeLimits,
@@ -21,7 +20,7 @@ import {
   encodeGroup,
   expiresAt,
   fitToRate,
-  GROUP_TIMED,
+  groupedDueAt,
   type GroupRow,
   groupRowOf,
   numberOrNull,
@@ -84,8 +83,7 @@ export class Round {
   readonly #table: GroupTable;
   readonly #limits: LimitSettings | undefined;
   readonly #snapshot: Snapshot;
-  readonly #stored: VersionedLimits;
-  /** The limits to store, if they differ from `#stored`. */
+  /** The limits to store, if they differ from the stored ones. */
   readonly #proposed: VersionedLimits;
   readonly #proposal: Proposal;
   /** True if the queue's own row has changed since it was read. */
@@ -102,9 +100,7 @@ export class Round {
     this.#table = table;
     this.#snapshot = snapshot;
     this.#proposal = proposal;
-    // Version 0.2.0 stored its limits only in the queue's own row. They are not removed at once either.
-    this.#stored = limits === null && stored.limits === null ? { ...NO_LIMITS, limits: own.limits } : stored;
-    this.#proposed = proposeLimits(this.#stored, limits, isFirst, now);
+    this.#proposed = proposeLimits(stored, limits, isFirst, now);
     this.#limits = limits === null && override === null ? undefined : this.#applied(this.#proposed.limits);
     this.#isRefitted = fitToRate(own, this.#limits?.rate, now);
     // A job that is still due is locked by another transaction. Waking for it at once would spin.
@@ -183,7 +179,7 @@ export class Round {
   }
 
   get #isChanged(): boolean {
-    return this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
+    return this.#proposed !== this.#snapshot.stored || this.#isRefitted || this.#proposal.refunds.size > 0;
   }
 
   get #mustStoreHolders(): boolean {
@@ -202,9 +198,9 @@ export class Round {
   }
 
   get #isPlain(): boolean {
-    const { now, own, hasGroups, override } = this.#snapshot;
+    const { now, own, stored, hasGroups, override } = this.#snapshot;
     if (override !== null) return false;
-    return this.#stored.limits === null && !hasGroups && !this.#mustCatchUp && expiresAt(own) <= now;
+    return stored.limits === null && !hasGroups && !this.#mustCatchUp && expiresAt(own) <= now;
   }
 
   /** How many jobs the limits of the whole queue allow. */
@@ -223,7 +219,7 @@ export class Round {
     const arrived = hasArrivals ? await table.takeArrivals(BATCH_SIZE) : [];
     const turns = [...new Set([...due, ...arrived])].map((name) => [name, ++own.lastTurn] as const);
     await table.wake(turns, now);
-    if (this.#proposed !== this.#stored) await this.#storeLimits();
+    if (this.#proposed !== this.#snapshot.stored) await this.#storeLimits();
     for (const [name, refund] of this.#proposal.refunds) await this.#refund(name, refund);
     this.#changed.push(own);
     await this.#write();
@@ -231,16 +227,13 @@ export class Round {
   }
 
   async #storeLimits(): Promise<void> {
-    const { now, own } = this.#snapshot;
-    const [before, after] = [this.#stored, this.#proposed];
+    const { now, stored: before } = this.#snapshot;
+    const after = this.#proposed;
     await this.#table.saveLimits(after);
     if (after.version === before.version && after.changedAt === before.changedAt) return;
-    const [previous, perGroup] = [before.limits ?? own.limits, after.limits].map(
-      (json) => this.#applied(json)?.perGroup,
-    );
+    const [previous, perGroup] = [before.limits, after.limits].map((json) => this.#applied(json)?.perGroup);
     if (JSON.stringify(previous) !== JSON.stringify(perGroup))
       await this.#table.applyRate(perGroup?.rate, now);
-    own.limits = after.limits;
   }
 
   /** A start that was granted under other limits had another price, and is not refunded. */
@@ -310,7 +303,7 @@ export class Round {
     const limits = this.#limits?.perGroup;
     const row = groupRowOf(String(found['group_name']), found);
     const holder = limits?.ordered === true ? numberOrNull(found['holder_seq']) : null;
-    const retryAt = holder === null ? -1 : Number(found['holder_due_at']) - GROUP_TIMED;
+    const retryAt = holder === null ? -1 : groupedDueAt(found['holder_due_at']);
     const seqs = (holder === null ? [found['first_seq'], found['second_seq']] : [holder]).flatMap(
       (seq) => numberOrNull(seq) ?? [],
     );

@@ -6,7 +6,7 @@
 // | large     | -1  | An envelope without `args`, a line break, and then `args` | Puts it back     |
 // | oversized | 0   | Only `args`                                               | Leaves it failed |
 //
-// The server copies the `args` of the last two, so they never enter a heap. Version 0.5.0 treats a large row as an oversized one.
+// The server copies the `args` of the last two, so they never enter a heap.
 import {
   ENVELOPE_VERSION,
   type InboxColumns,
@@ -20,7 +20,7 @@ import type { INBOX_STATEMENTS } from './statements.generated.js';
 
 export type InboxStatements = NamedStatements<keyof (typeof INBOX_STATEMENTS)[keyof typeof INBOX_STATEMENTS]>;
 
-/** No class has an argument of this name. So every version redacts the row in its displays, and none can run it as a job. */
+/** No class has an argument of this name. So displays redact the row, and no worker can run it as a job. */
 const ARGUMENT = 'inbox row';
 
 /** The statements have these numbers too. */

@@ -37,7 +37,7 @@ const ACTION = 'inbox';
 const MAX_COLUMN_LENGTH = 65_536;
 /** Larger arguments of a failed row stay in the database when the row is listed. */
 const MAX_SHOWN_BYTES = 256 * 1_024;
-/** How much is kept of oversized arguments. The tools of version 0.5.0 read a failed job whole, and a much longer string would crash them. */
+/** How much is kept of oversized arguments. A client that reads the column could not hold a much longer string. */
 const MAX_KEPT_LENGTH = 100_000_000;
 const NOT_SHOWN =
   ' Its args are too large to be shown, but a retry keeps them. They are in the column body of the table of failed jobs.';

@@ -112,11 +112,10 @@ it('a publish is persistent, mandatory and has an id, and has a priority only wi
   });
 });
 
-it('the run of a dead letter is ignored if version 0.4.0 has failed the job again', () => {
+it('a dead letter has the run in which its job failed', () => {
   const run = { worker: 'w1', appVersion: '2.0', durationMs: 5 };
-  const dead = deadHeaders({}, 'classic', { queue: 'mail', id, failure, failedAt, run });
-  const runIn = (headers: object) =>
-    failedJobIn('mail', 'mail', { properties: { headers }, content: Buffer.from('{}') }).run;
-  expect(runIn(dead)).toEqual(run);
-  expect(runIn({ ...dead, failedAt: '2026-03-02T00:00:00.000Z' })).toBeUndefined();
+  const headers = deadHeaders({}, 'classic', { queue: 'mail', id, failure, failedAt, run });
+  expect(failedJobIn('mail', 'mail', { properties: { headers }, content: Buffer.from('{}') }).run).toEqual(
+    run,
+  );
 });

@@ -20,7 +20,7 @@ const SESSION = { acquireTimeoutMs: DEADLINE_MS };
 
 describeOnEachDatabase('a commit', (driver) => {
   /** Two jobs are reserved, and one is ready. */
-  async function open(version = 2) {
+  async function open(version = 3) {
     const { connection, database } = await databaseAt(version, driver);
     const backend = await openBackend({ connection, ...SESSION });
     await backend.store([newJob(), newJob(), newJob()]);
@@ -147,7 +147,7 @@ describe.runIf(isTested('sqlite'))('a commit on SQLite', () => {
   });
 
   it('has no transaction open while the caller of an earlier request goes on', async () => {
-    const { connection } = await databaseAt(2, null);
+    const { connection } = await databaseAt(3, null);
     // With `full`, each batch has a turn of the event loop to itself anyway.
     const backend = await openBackend({ connection, synchronous: 'normal' });
     await backend.connect();

@@ -14,7 +14,7 @@ const LISTED = { group: 'g', position: 0 };
 
 describeOnEachServer('the state store', (driver) => {
   async function open(options: SqlOptions = {}, how = '') {
-    const created = await databaseAt(2, driver, how);
+    const created = await databaseAt(3, driver, how);
     const connection = created.connection as SqlServerConnectionOptions;
     const backend = await openBackend({ connection, acquireTimeoutMs: DEADLINE_MS, ...options });
     const orm = await openServerOrm(driver, connection.database ?? '');

@@ -14,19 +14,16 @@ async function expectOutdated(call: Promise<unknown>, flags = ''): Promise<void>
 }
 
 describeOnEachDatabase('the migration of the state store', (driver) => {
-  it('is needed only once the store is used, and keeps the jobs', async () => {
+  it('is required, and keeps the jobs', async () => {
     const { connection } = await databaseAt(1, driver);
     const backend = await openBackend({ connection });
     const problems = async () => (await backend.diagnose()).filter(({ level }) => level === 'problem');
-    await backend.connect();
     await backend.store([newJob()]);
-    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 1 });
-    expect(await problems()).toEqual([]);
+    await expectOutdated(backend.connect());
 
     const store = backend.stateStore();
-    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 2 });
+    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 3 });
     expect(await problems()).toMatchObject([{ topic: 'schema' }]);
-    await expectOutdated(backend.connect());
     await expectOutdated(store.connect());
     await expectOutdated(store.read(KIND, ['a']));
     await expectOutdated(store.write([write('a', null), write('b', 'v1')]));
@@ -45,7 +42,7 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
 
   it('is needed by a database that only another connection names as its store', async () => {
     const { connection } = await databaseAt(1, driver);
-    const jobs = sql({ connection: (await databaseAt(1, null)).connection, stateStore: 'db' });
+    const jobs = sql({ connection: (await databaseAt(3, null)).connection, stateStore: 'db' });
     const imports = [KinetisQueueModule.forRoot({ connections: { default: jobs, db: sql({ connection }) } })];
     const app = await Test.createTestingModule({ imports }).compile();
     onTestFinished(() => app.close());
@@ -56,13 +53,13 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
   });
 
   it('is pending again after a schema diff has dropped its table', async () => {
-    const { connection, execute } = await databaseAt(2, driver);
+    const { connection, execute } = await databaseAt(3, driver);
     await execute('drop table kinetis_queue_state_records');
     const backend = await openBackend({ connection });
     await backend.connect();
     const store = backend.stateStore();
     await expectOutdated(store.connect());
-    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 2 });
+    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 3 });
     expect(await migrateSqlQueue(connection)).toBe(3);
     await store.connect();
   });

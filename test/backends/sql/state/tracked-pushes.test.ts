@@ -15,7 +15,7 @@ function withPut(push: Commit, put: object): Commit {
 
 describeOnEachDatabase('tracked pushes without options', (driver) => {
   async function open() {
-    const { connection, database } = await databaseAt(2, driver);
+    const { connection, database } = await databaseAt(3, driver);
     const backend = await openBackend({ connection, acquireTimeoutMs: DEADLINE_MS });
     const session = <T>(work: Parameters<typeof database.executor.session<T>>[1]) =>
       database.executor.session({ acquireTimeoutMs: DEADLINE_MS }, work);

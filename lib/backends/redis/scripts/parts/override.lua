@@ -1,4 +1,9 @@
--- The field `override` of the hash `limits` is the JSON of an operator's override. No other version touches it.
+-- The hash `limits` has the JSON of a queue's limits in `stored`, and that of an operator's override in `override`.
+local function stored_limits()
+  -- Data of version 0.2.0 has only `applied`.
+  return redis.call('HGET', LIMITS, 'stored') or redis.call('HGET', LIMITS, 'applied')
+end
+
 local function merge_fields(target, given, is_final)
   for name, value in pairs(given) do
     if name == 'perGroup' then

@@ -1,5 +1,5 @@
 -- The hash `limits` has the limits that all workers apply: `stored`, `version`, `changed-at` and `expires-at`. The rules and
--- the times are those of proposeLimits() in lib/contract/limits.ts. Data of version 0.2.0 has only `applied`.
+-- the times are those of proposeLimits() in lib/contract/limits.ts.
 local RENEWAL_MS, LEASE_MS = 1000, 6000
 
 local function field(name)
@@ -11,22 +11,20 @@ local function group_interval(json)
   return rate and interval_of(rate) or 0
 end
 
-local function store_limits(json, previous, applied)
-  if group_interval(previous) + group_interval(applied) > 0 then redis.call('HSET', LIMITS, 'sweep', '+inf') end
-  redis.call('HDEL', LIMITS, 'expires-at')
-  if not json then return redis.call('HDEL', LIMITS, 'stored', 'version', 'changed-at', 'applied') end
-  local version = (field('version') or 0) + (json == previous and 0 or 1)
-  redis.call('HSET', LIMITS, 'stored', json, 'version', version, 'changed-at', ms(math.floor(now)), 'applied', json)
+local function store_limits(json, previous)
+  if group_interval(previous) > 0 then redis.call('HSET', LIMITS, 'sweep', '+inf') end
+  redis.call('HDEL', LIMITS, 'expires-at', 'applied')
+  if not json then return redis.call('HDEL', LIMITS, 'stored', 'version', 'changed-at') end
+  redis.call('HSET', LIMITS, 'stored', json, 'version', (field('version') or 0) + 1, 'changed-at', ms(math.floor(now)))
 end
 
 -- Returns the limits that are stored afterwards. They and `own` are JSON, or false for none.
 local function propose_limits(own, is_first)
-  local applied = field('applied')
-  local stored = field('stored') or not own and applied
+  local stored = stored_limits()
   if not own and not stored then return false end
   local left = (tonumber(field('expires-at')) or math.huge) - now
   if stored ~= own and (is_first or not stored or left <= 0) then
-    store_limits(own, stored, applied)
+    store_limits(own, stored)
     return own
   elseif stored ~= own then
     if left == math.huge then redis.call('HSET', LIMITS, 'expires-at', ms(now + LEASE_MS)) end

@@ -35,8 +35,8 @@ select 1 as locked from kinetis_queue_groups where group_name = '' and queue = :
 -- The orders make the planner use the indexes. The redundant ranges are explained in PostgreSQL's `reserve`.
 select
   kinetis_now() as now, own.due_at, own.turn, own.full_at, own.paused_until, own.last_turn, own.limits,
-  saved.limits as stored_limits, saved.turn as version, saved.full_at as changed_at, saved.paused_until as expires_at,
-  overrides.limits as override_limits, overrides.full_at as overridden_at,
+  saved.limits as saved_limits, saved.turn as saved_turn, saved.full_at as saved_full_at,
+  saved.paused_until as saved_paused_until, overrides.limits as override_limits, overrides.full_at as override_full_at,
   (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused,
   (
     select 1 from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_ready) */
@@ -111,7 +111,7 @@ left join kinetis_queue_groups overrides on overrides.group_name = :queue and ov
 -- Returns the groups whose turn is next, without those that have `concurrency` reserved jobs. 0 means no limit.
 -- first_seq, second_seq: the first two ready jobs. holder_seq, holder_due_at: the job that holds an ordered group.
 select
-  turns.group_name, turns.due_at, turns.turn, turns.full_at, turns.paused_until, turns.last_turn as paused_at, turns.held_by,
+  turns.group_name, turns.due_at, turns.turn, turns.full_at, turns.paused_until, turns.last_turn, turns.held_by,
   (
     select seq from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_group) */
     where group_state = 0 and jobs.queue = turns.queue and jobs.group_name = turns.group_name
@@ -152,13 +152,13 @@ limit /*if sqlite: + */ :limit;
 
 -- name: findGroup
 -- Returns the row of one group.
-select group_name, due_at, turn, full_at, paused_until, last_turn as paused_at, held_by
+select group_name, due_at, turn, full_at, paused_until, last_turn, held_by
 from kinetis_queue_groups
 where group_name = :group and kinetis_is_queue(queue);
 
 -- name: pausedGroups
 -- Returns the groups whose pause ends after a time. Their due_at does not tell, because a push moves it up.
-select group_name, paused_until, last_turn as paused_at from kinetis_queue_groups
+select group_name, paused_until, last_turn from kinetis_queue_groups
 where queue = :queue and group_name <> '' and paused_until >= :time
 order by group_name
 limit kinetis_limit();
