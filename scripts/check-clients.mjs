@@ -177,10 +177,14 @@ async function install(name, packages, hidden = []) {
 
 /** KINETIS_TEST_CLIENTS, a regular expression, selects sets by name. Returns null if no set is left. */
 export async function checkClients(chosen) {
+  const wanted = new RegExp(process.env.KINETIS_TEST_CLIENTS ?? '');
+  const sets = Object.entries(SETS).filter(([name]) => wanted.test(name));
+  if (sets.length === 0)
+    throw new Error(`KINETIS_TEST_CLIENTS matches none of the sets ${Object.keys(SETS).join(', ')}.`);
   const counts = [];
-  for (const [name, { packages, tests, env, ...set }] of Object.entries(SETS)) {
+  for (const [name, { packages, tests, env, ...set }] of sets) {
     const backends = set.backends.filter((backend) => chosen.includes(backend));
-    if (backends.length === 0 || !new RegExp(process.env.KINETIS_TEST_CLIENTS ?? '').test(name)) continue;
+    if (backends.length === 0) continue;
     await ensureBuilt('sample', 'fixtures');
     const filter = set.withReleaseTests ? [] : ['--tagsFilter=!release'];
     const count = await runVitest([...filter, ...(tests ?? backends.map(conformance))], {

@@ -60,20 +60,12 @@ const repeatIn = (template?: JobTemplate | null) => labelOf(template?.body.metad
 const pushesAhead = (binding: QueueBinding, state: ScheduleState) =>
   binding.browser !== null && !state.paused;
 
-/** Stores the `state` of a decision, unless that is undefined. Returns the decision of the attempt that counted. */
-async function changeScheduler<Decision extends { readonly state: ScheduleState | undefined }>(
-  binding: QueueBinding,
+function changeScheduler<Decision extends schedules.ScheduleDecision>(
+  { connection, queue }: QueueBinding,
   id: string,
   decide: (stored: ScheduleState | null, now: number) => Promise<Decision>,
 ): Promise<Decision> {
-  let decision!: Decision;
-  await binding.connection
-    .feature(Scheduler)
-    .updateAndPush(scheduleNameOf(binding.queue, id), async (stored, now) => {
-      decision = await decide(stored, now);
-      return decision.state;
-    });
-  return decision;
+  return connection.feature(Scheduler).updateAndPush(scheduleNameOf(queue, id), decide);
 }
 
 /** Replaces the scheduler's next job and returns the new one, or undefined if the scheduler has ended. */

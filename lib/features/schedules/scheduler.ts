@@ -67,6 +67,11 @@ interface Idle {
   readonly lagMs: number;
 }
 
+export interface ScheduleDecision {
+  /** Undefined leaves the schedule as it is. */
+  readonly state: ScheduleState | undefined;
+}
+
 /**
  * Fires the schedules of one connection. Every worker takes part, and conditional writes decide which of them fires.
  *
@@ -237,24 +242,26 @@ export class Scheduler implements WorkerFeature {
     return view;
   }
 
-  /** Stores a change that may add pending jobs, and pushes those. It first waits up to a lease for another process's push. */
-  async updateAndPush(
+  /**
+   * Stores the state of a decision and pushes its pending jobs. It first waits up to a lease for another process's push.
+   * Returns the decision of the attempt that counted.
+   */
+  async updateAndPush<Decision extends ScheduleDecision>(
     name: string,
-    change: (state: ScheduleState | null, now: number) => Promise<ScheduleState | undefined>,
-  ): Promise<void> {
+    decide: (state: ScheduleState | null, now: number) => Promise<Decision>,
+  ): Promise<Decision> {
     const tracker = this.#connection.feature(Tracker);
     for (let waitedMs = 0; ; waitedMs += PENDING_POLL_MS) {
-      const gather = async ({ value: state, now }: ScheduleView) => {
-        const isBusy = Boolean(state?.pending.length) && waitedMs < TIMER_LEASE_MS;
-        return { isBusy, next: isBusy ? undefined : await change(state, now) };
-      };
-      const { facts, view } = await this.#decide(name, gather, ({ next }, { value: state, now }) => {
+      const gather = async ({ value: state, now }: ScheduleView) =>
+        state?.pending.length && waitedMs < TIMER_LEASE_MS ? null : decide(state, now);
+      const { facts: decision, view } = await this.#decide(name, gather, (facts, { value: state, now }) => {
+        const next = facts?.state;
         if (!next?.pending.length || state?.pending.length) return next;
         const completion = () => tracker.storing(next.pending, allPushed(next, now).state, true);
         return new WithEffects(next, { completion });
       });
-      if (facts.next !== undefined) await this.#push(name, view, () => undefined);
-      if (!facts.isBusy) return;
+      if (decision?.state !== undefined) await this.#push(name, view, () => undefined);
+      if (decision !== null) return decision;
       await sleep(PENDING_POLL_MS);
     }
   }

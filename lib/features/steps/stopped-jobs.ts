@@ -138,10 +138,7 @@ export class StoppedJobs {
 
   /** Waits for a moment if a job has just ended, so that an operator's call finds its records. */
   async waitForRecords(id: string): Promise<void> {
-    await waitForWorker(
-      () => this.#isStopping(id).catch(() => false),
-      (isStopping) => isStopping,
-    );
+    await waitForWorker(() => this.#isStopping(id).catch(() => false));
   }
 
   /** Runs the owed undos of a job, and nothing else. A failed job becomes a cancelled one. */

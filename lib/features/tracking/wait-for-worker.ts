@@ -9,7 +9,7 @@ const PAUSES_MS: readonly number[] = Array.from({ length: 20 }, () => 50);
  */
 export async function waitForWorker<Seen>(
   read: () => Promise<Seen>,
-  isAtWork: (seen: Seen) => boolean,
+  isAtWork: (seen: Seen) => boolean = Boolean,
   pausesMs = PAUSES_MS,
 ): Promise<Seen | undefined> {
   for (const pauseMs of pausesMs) {

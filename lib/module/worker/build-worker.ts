@@ -57,17 +57,24 @@ export function workerNameOf({ name }: GivenWorkerOptions): string {
 
 interface QueueEntry {
   readonly connection: string;
+  /** The entry does not name its connection. */
+  readonly isBare: boolean;
   readonly queue: string;
   readonly concurrency: number | undefined;
 }
 
 export function entryOf(text: string, defaultConnection: string): QueueEntry {
-  const [, connection = defaultConnection, queue = text, concurrency] = QUEUE_ENTRY.exec(text) ?? [];
-  return { connection, queue, concurrency: concurrency === undefined ? undefined : Number(concurrency) };
+  const [, named, queue = text, concurrency] = QUEUE_ENTRY.exec(text) ?? [];
+  return {
+    connection: named ?? defaultConnection,
+    isBare: named === undefined,
+    queue,
+    concurrency: concurrency === undefined ? undefined : Number(concurrency),
+  };
 }
 
 /** A queue without a connection belongs to the first of `connection`. */
-function entriesOf(given: GivenWorkerOptions): QueueEntry[] {
+export function entriesOf(given: GivenWorkerOptions): QueueEntry[] {
   const [first] = connectionOf(given).split(',');
   return (given.queues ?? []).map((text) => entryOf(text, first as string));
 }

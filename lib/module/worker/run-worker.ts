@@ -40,6 +40,7 @@ import type { QueueRuntime } from '../queue-runtime.js';
 import {
   connectionOf,
   connectionsOf,
+  entriesOf,
   namedConnections,
   planWorkers,
   warnOfUnserved,
@@ -292,10 +293,8 @@ class WorkerProcess {
     });
     // The connections of `QueueWorkers` stay out of the flag, which would give them a second worker.
     const names = [...connectionsOf(this.#given), ...unserved.map(({ name }) => name)];
-    // A queue without a connection belongs to the first of the flag, and must keep its connection.
-    const first = this.#given.queues?.some((queue) => !queue.includes('/'))
-      ? [connectionOf(this.#given).split(',')[0]]
-      : [];
+    // A bare queue keeps its connection only if that comes first in the flag.
+    const first = entriesOf(this.#given).flatMap(({ connection, isBare }) => (isBare ? connection : []));
     const list = [...new Set([...first, ...names])].join();
     for (const connection of unserved) {
       const remedy = this.#given.once

@@ -21,7 +21,10 @@ export function attemptWithCrashes(
  * How much of its crash allowance a job has used, if the result is positive. A job that throws fails at its max attempts, so
  * each later attempt proves that a delivery was never settled. Up to that limit, a crash cannot be told from a retry.
  */
-export function usedAllowance({ maxAttempts, excusedAttempts }: HeldDelivery, attempt: number): number {
+export function usedAllowance(
+  { maxAttempts, excusedAttempts }: Pick<HeldDelivery, 'maxAttempts' | 'excusedAttempts'>,
+  attempt: number,
+): number {
   return attempt - Math.max(maxAttempts, 1) - excusedAttempts;
 }
 

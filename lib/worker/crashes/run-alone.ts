@@ -292,8 +292,8 @@ export class RunAlone implements Feature {
 
   /** What the message alone says. The job's status and steps can correct that. */
   #seemsAtRisk({ attempts, crashes = 0, maxAttempts }: QueuedJob): boolean {
-    const regularAttempts = Math.max(maxAttempts ?? this.#worker.options.maxAttempts, 1);
-    return attempts + crashes - regularAttempts >= this.#crashesUntilRisk;
+    const limits = { maxAttempts: maxAttempts ?? this.#worker.options.maxAttempts, excusedAttempts: 0 };
+    return usedAllowance(limits, attempts + crashes) >= this.#crashesUntilRisk;
   }
 
   #attemptOf({ job }: Delivery): number {

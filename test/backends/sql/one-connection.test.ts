@@ -12,7 +12,7 @@ import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { startPgbouncer } from '../../support/sql/private-pgbouncer.js';
 import { newPrivatePostgres } from '../../support/sql/private-postgres.js';
-import { administer, connectionTo, driverNamed, newDatabase, urlOf } from '../../support/sql/servers.js';
+import { connectionTo, driverNamed, newDatabase, newRole, urlOf } from '../../support/sql/servers.js';
 
 const driver = driverNamed('postgresql');
 const OPTIONS = { stateStore: true, limits: { ordered: { perGroup: { concurrency: 1, ordered: true } } } };
@@ -64,17 +64,6 @@ async function newShop() {
     url: urlOf({ ...driver, address }, database),
     committed: (work, begin?: string) => inTransaction(client, work, begin),
   };
-}
-
-async function newRole({ database }) {
-  const role = `role_${database}`;
-  await administer(
-    driver,
-    `create role ${role} login password 'secret'; grant usage on schema kinetis_queue to ${role}`,
-    database,
-  );
-  onTestFinished(() => administer(driver, `drop owned by ${role}; drop role ${role}`, database));
-  return role;
 }
 
 async function connect(url: string, options: object = OPTIONS) {
@@ -173,7 +162,7 @@ describe.runIf(isTested('postgres'))('under read committed, without a connection
 
   it('a transaction that has switched to another role gets its duplicate', async () => {
     const shop = await newShop();
-    const [queue, role] = [await cutOff(shop), await newRole(shop)];
+    const [queue, role] = [await cutOff(shop), await newRole(shop.database)];
     await shop.client.query(
       `grant all on all tables in schema public, kinetis_queue to ${role}; set role ${role}`,
     );
@@ -198,7 +187,7 @@ describe.runIf(isTested('postgres'))('under read committed, without a connection
 
   it('a user who may only push gets its duplicate', async () => {
     const shop = await newShop();
-    const role = await newRole(shop);
+    const role = await newRole(shop.database);
     await shop.client.query(`grant insert, select (id, queue, unique_key) on kinetis_queue_jobs to ${role};
       grant select, insert, update, delete on kinetis_queue_state_records to ${role}; set role ${role}`);
     const url = Object.assign(new URL(shop.url), { username: role, password: 'secret' }).href;
@@ -247,7 +236,7 @@ describe.runIf(isTested('postgres'))('a transaction that cannot read the latest 
   ])('reads them on another connection if its role %s', async (_, setUp) => {
     const shop = await newShop();
     const { queue } = await connect(shop.url);
-    const role = await newRole(shop);
+    const role = await newRole(shop.database);
     await shop.client.query(`${setUp(role)}; set role ${role}`);
     // Only its record knows this job, which waits for the one that it replaces.
     const backend = await openBackend({ url: shop.directUrl });

@@ -5,11 +5,17 @@ import { connectQueue, defineJob } from '../../../lib/index.js';
 import { kinetisQueueSql, migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
 import { commandLine } from '../../cli/support/command-line.js';
 import { codeBlocks } from '../../docs/pages.js';
-import { newRole } from '../../features/inbox/inbox-fixture.js';
 import { mentions } from '../../support/mentions.js';
 import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
-import { administer, driverNamed, newDatabase, openServerOrm, urlOf } from '../../support/sql/servers.js';
+import {
+  administer,
+  driverNamed,
+  newDatabase,
+  newRole,
+  openServerOrm,
+  urlOf,
+} from '../../support/sql/servers.js';
 
 const driver = driverNamed('postgresql');
 const Note = defineJob<{ text: string }>('Note');

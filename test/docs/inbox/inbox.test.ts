@@ -10,13 +10,12 @@ import { commandLine } from '../../cli/support/command-line.js';
 import {
   DATABASES,
   inboxAt,
-  newRole,
   openInbox,
   openProducer,
   openSecuredInbox,
 } from '../../features/inbox/inbox-fixture.js';
 import { isTested } from '../../support/servers.js';
-import { driverNamed } from '../../support/sql/servers.js';
+import { driverNamed, newRole } from '../../support/sql/servers.js';
 import { databaseAt } from '../../support/sql/state.js';
 import { toJavaScript } from '../../support/to-javascript.mjs';
 import { codeBlocks, matches } from '../pages.js';

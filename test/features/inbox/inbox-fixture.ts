@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto';
 import Sqlite from 'better-sqlite3';
 import mysql from 'mysql2/promise';
 import { Client } from 'pg';
@@ -9,7 +8,7 @@ import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
 import { temporaryFile } from '../../support/sql/files.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
-import { administer, driverNamed, testedDrivers } from '../../support/sql/servers.js';
+import { newRole, testedDrivers } from '../../support/sql/servers.js';
 
 export const SERVERS = ['postgres', 'mariadb', 'mysql'].filter((name) => isTested(name));
 export const DATABASES = [...(isTested('sqlite') ? ['sqlite'] : []), ...SERVERS];
@@ -102,14 +101,6 @@ export async function inboxAt(connection: SqlConnectionOptions, options = {}, ta
       return jobs.length >= count && jobs.toReversed().map(summaryOf);
     });
   return { ...producer, connection, backend, connect, work, runs, logs, ran, emptied, logged, failed };
-}
-
-/** A PostgreSQL user with the password `secret`. Create it before its database, so that it is dropped afterwards. */
-export async function newRole(): Promise<string> {
-  const [role, postgresql] = [`kinetis_test_${randomBytes(4).toString('hex')}`, driverNamed('postgresql')];
-  await administer(postgresql, `create role ${role} login password 'secret'`);
-  onTestFinished(() => administer(postgresql, `drop role ${role}`));
-  return role;
 }
 
 /** An inbox with row-level security and no policy. `role` has every permission, and `worker` connects with it. */

@@ -183,3 +183,16 @@ export async function openServerOrm(
   onTestFinished(() => orm.close(true));
   return orm;
 }
+
+/**
+ * Creates a PostgreSQL role with the password `secret`, until the test ends. Without `database`, call it before the test
+ * creates its database, which is then dropped first. With one, the role may use the queue's schema there.
+ */
+export async function newRole(database?: string): Promise<string> {
+  const role = `kinetis_test_${randomUUID().slice(0, 8)}`;
+  const run = (sql: string) => administer(driverNamed('postgresql'), sql, database);
+  await run(`create role ${role} login password 'secret'`);
+  onTestFinished(() => run(`drop owned by ${role}; drop role ${role}`));
+  if (database !== undefined) await run(`grant usage on schema kinetis_queue to ${role}`);
+  return role;
+}

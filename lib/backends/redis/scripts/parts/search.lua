@@ -43,18 +43,18 @@ local function scan(visit, id)
   end
 end
 
--- A move or an export removes the oldest jobs, which the scan would reach last.
-local function among_oldest(id)
+-- A move or an export removes the oldest jobs, which the scan would reach last. `visit` is like that of `scan()`.
+local function among_oldest(visit, id)
   local values = redis.call('LRANGE', PENDING, -100, -1)
   for i = #values, 1, -1 do
-    local found = job_at('pending', values[i], id)
+    local found = visit('pending', values[i], id)
     if found then
       found.index = i - #values - 1
       return found
     end
   end
   for _, value in ipairs(redis.call('ZRANGE', KEY.prioritized, 0, 99)) do
-    local found = job_at('prioritized', value, id)
+    local found = visit('prioritized', value, id)
     if found then return found end
   end
 end
@@ -65,7 +65,7 @@ local function search(id, is_known_to_exist)
   local found, had_locator = by_locator(id)
   if found then return found end
   if not had_locator and not is_known_to_exist and has_ended(id) then return nil end
-  local oldest = ARGV[2] == '' and ARGV[3] == '' and among_oldest(id)
+  local oldest = ARGV[2] == '' and ARGV[3] == '' and among_oldest(job_at, id)
   if oldest then return oldest end
   return scan(job_at, id)
 end

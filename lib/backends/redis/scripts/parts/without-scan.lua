@@ -2,12 +2,10 @@
 -- asked for in the order of their push. It returns the same as `by_locator()` of parts/search.lua.
 local oldest
 
-local function read_oldest(name, values)
-  for _, value in ipairs(values) do
-    local member = member_in(KEY[name], value)
-    local job = member and read(member)
-    if job then oldest[job[10]] = { name = name, value = value, member = member, job = job, index = -1 } end
-  end
+local function remember(name, value)
+  local member = member_in(KEY[name], value)
+  local job = member and read(member)
+  if job and not oldest[job[10]] then oldest[job[10]] = { name = name, value = value, member = member, job = job, index = -1 } end
 end
 
 -- Each job leaves `oldest` once it is found, because the caller may remove it and then ask for the same id again.
@@ -19,8 +17,7 @@ local function without_scan(id)
   end
   if not oldest then
     oldest = {}
-    read_oldest('prioritized', redis.call('ZRANGE', KEY.prioritized, 0, 99))
-    read_oldest('pending', redis.call('LRANGE', PENDING, -100, -1))
+    among_oldest(remember)
   end
   found, oldest[id] = oldest[id], nil
   return found, false
