@@ -102,8 +102,8 @@ async function* select(
         if (found === null) terminal.addUnsearched(notes);
         return found;
       },
-      cancel: () => admin.cancel(id, query),
-      reschedule: (time) => admin.reschedule(id, time, query),
+      cancel: () => admin.cancel(id, { queue: named }),
+      reschedule: (time) => admin.reschedule(id, time, { queue: named }),
     };
     const reportUnknown = (): void => {
       terminal.note(`${id}: no such job. For a short id or a BullMQ id, use \`job search --text\`.`);
