@@ -42,7 +42,12 @@ export class Handlers {
     class Parent extends defineJob('parent', { sensitive }) {}
     const define = (name: string, hasSteps: boolean) => {
       class Child extends Parent {}
-      asJob({ name, args: ['data'], timeoutSeconds, ...(hasSteps && { steps: { deadlineSeconds } }) })(Child);
+      asJob({
+        name,
+        args: ['data'],
+        timeoutSeconds,
+        ...(hasSteps && { steps: { deadlineSeconds, allowDecorators: true } }),
+      })(Child);
       return Object.defineProperty(Child, 'name', { value: name });
     };
     const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
