@@ -11,6 +11,7 @@ interface UpgradeStep {
 }
 
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
+  { step: 'Migrate SQL tables that still have version 1 or 2.' },
   { step: 'Remove the type argument of RedisOptions<PasswordFunction> and SqlOptions<PasswordFunction>.' },
   {
     step: 'Give unrelated job classes of one queue different unique keys and debounce keys, or a common parent job.',
