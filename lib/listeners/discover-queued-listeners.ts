@@ -13,7 +13,7 @@ import {
   type ProviderWrapper,
 } from '../jobs/scope/index.js';
 import { defineListenerJob, type ListenerMethod, readListenerMethod } from './listener-job.js';
-import { type EventName, type ListenerSettings } from './queued-event-options.js';
+import type { EventName, ListenerSettings } from './queued-event-options.js';
 
 /** The token of the provider that subscribes the listeners. Its class would import `@nestjs/event-emitter` here. */
 export const EVENT_SUBSCRIBER = Symbol('kinetis-queue:event-subscriber');
