@@ -1,5 +1,4 @@
 // The relatives of a job class are its aliases, and the names and aliases of the job classes that it extends.
-import type { JobDefinition } from './job-definition.js';
 
 /** Only the classes that have relatives are listed, under their names and aliases. */
 const loaded = new Map<string, readonly string[]>();
@@ -8,7 +7,7 @@ const loaded = new Map<string, readonly string[]>();
 export function declareRelatives(
   name: string,
   aliases: readonly string[],
-  parent: JobDefinition | undefined,
+  parent: { readonly name: string; readonly relatives?: readonly string[] | undefined } | undefined,
 ): readonly string[] | undefined {
   const inherited = parent === undefined ? [] : [parent.name, ...(parent.relatives ?? [])];
   const names = [...new Set([name, ...aliases, ...inherited])];
