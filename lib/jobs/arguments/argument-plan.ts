@@ -5,6 +5,7 @@ import {
 } from '../../contract/index.js';
 import { type Codec, plainCodec } from './built-in-codecs.js';
 import { CodecFailure } from './custom-codecs.js';
+import { fieldValues, hasPlaceholder } from './redact.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { suggestArg } from './tagged-codec.js';
 import { InvalidValue } from './wire-value.js';
@@ -48,14 +49,19 @@ const ARG_ADVICE =
 
 /** Wraps a codec so that it throws public exceptions. They name the position of a problem, never a key or a value. */
 export function planArgument(settings: ArgumentSettings): ArgumentPlan {
-  const { codec } = settings;
+  const { codec, sensitive, sensitiveFields } = settings;
   return {
     ...settings,
     encode(value, budget, undefinedArgs) {
       try {
-        if (value !== undefined) return codec.encode(value, budget, undefinedArgs);
-        codec.whenMissing?.();
-        return undefined;
+        if (value === undefined) {
+          codec.whenMissing?.();
+          return undefined;
+        }
+        const encoded = codec.encode(value, budget, undefinedArgs);
+        if (sensitive) assertNoPlaceholder(typeof value === 'string' ? [value, encoded] : encoded);
+        else if (sensitiveFields) assertNoPlaceholder(fieldValues(encoded, sensitiveFields));
+        return encoded;
       } catch (error) {
         throw error instanceof BudgetExceeded ? error : pushError(settings, error, value);
       }
@@ -70,10 +76,19 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
   };
 }
 
+/** A job would sign a request with the text of the placeholder, or send it as a password. */
+function assertNoPlaceholder(secrets: unknown): void {
+  if (!hasPlaceholder(secrets)) return;
+  throw new CodecFailure(
+    'sensitive, and holds the placeholder "[encrypted]" or "[redacted]" instead of its value',
+    'Pass the real value. To read it from a stored job, the connection needs the key that encrypted that job.',
+  );
+}
+
 function pushError(settings: ArgumentSettings, error: unknown, value: unknown): Error {
   const { job, property, sensitive, codec, advice } = settings;
   const start = `Job ${job}: argument "${property}" is not serializable`;
-  if (sensitive && !(error instanceof CodecFailure)) {
+  if (sensitive && !(error instanceof CodecFailure || Object(error).cause instanceof CodecFailure)) {
     const hidden =
       'The details are hidden because it is sensitive. Check that the value has the declared type.';
     return new UnserializableJobException(`${start}. ${hidden} ${advice ?? ARG_ADVICE}`);
@@ -89,7 +104,12 @@ function pushError(settings: ArgumentSettings, error: unknown, value: unknown): 
     line === null
       ? (invalid.advice ?? advice ?? ARG_ADVICE)
       : `Declare the constructor parameter as "${line} readonly ${property}", or pass plain data, such as an id.`;
-  return new UnserializableJobException(`${start}: ${property}${invalid.path} is ${invalid.problem}. ${fix}`);
+  // The cause tells the plan of a sensitive event that it may pass this error on.
+  const options = error instanceof CodecFailure ? { cause: error } : undefined;
+  return new UnserializableJobException(
+    `${start}: ${property}${invalid.path} is ${invalid.problem}. ${fix}`,
+    options,
+  );
 }
 
 function rebuildError({ job, property, sensitive, changeAdvice }: ArgumentSettings, error: unknown): unknown {

@@ -63,8 +63,14 @@ export function redactFields(value: unknown, fields: readonly string[]): unknown
   return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, show(key, field)]));
 }
 
+/** Whether stored data contains what a display shows in place of a secret. A longer string may quote it on purpose. */
+export function hasPlaceholder(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return value === ENCRYPTED || value === REDACTED;
+  return Object.values(value).some(hasPlaceholder);
+}
+
 /** Returns the values that `redactFields()` hides. */
-function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
+export function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
   if (!isWireObject(value)) return [value];
   return Object.keys(value)
     .filter((key) => fields.includes(key) || TAG.test(key))

@@ -69,7 +69,8 @@ const Charge = defineJob('Charge', {
   }),
 });
 const Note = defineJob('Note');
-const JOBS = [Invoice, Shipment, Charge, Note];
+const Hook = defineJob('Hook', { sensitive: true });
+const JOBS = [Invoice, Shipment, Charge, Note, Hook];
 const NOON = new Date('2027-03-01T12:00:00.500Z');
 const LAST = { name: 'Note', args: '"last"' };
 
@@ -132,6 +133,7 @@ describe('a bad row fails with the name of its field and no value', { tags: ['fa
     ['JSON that is nested too deeply', 'args', { args: '['.repeat(9_000) + ']'.repeat(9_000) }],
     ['a list of arguments', 'args', { name: 'Invoice', args: `["${SECRET}"]` }],
     ['data that is not the object of its schema', 'args', { name: 'Charge', args: `"${SECRET}"` }],
+    ['a placeholder for a secret', 'data', { name: 'Hook', args: { token: '[encrypted]' } }],
     ['an invalid queue', 'queue', { queue: `${SECRET}!` }],
     ['a priority out of range', 'priority', { priority: 101 }],
     ['a priority that is not a number', 'priority', { priority: SECRET }],
