@@ -24,6 +24,7 @@ import {
   STORED_NAME,
 } from './job-options.js';
 import { ownMethodsOf } from './job.decorator.js';
+import { rememberSettings } from './parent-options.js';
 
 type FieldOf<Data> = unknown extends Data
   ? string
@@ -147,6 +148,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
   Object.defineProperty(base, 'name', { value: name });
   // A class further down can become a job of its own with `@Job()`, and must keep the format and the secrets.
   markParameter(base, 0, marks);
+  rememberSettings(base, settings);
   define(base);
   defineSubclasses(base, (subclass) => {
     assertTakesData(subclass);

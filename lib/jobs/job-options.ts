@@ -53,45 +53,48 @@ export interface JobOptions {
   /** Former names. Jobs that were stored under them still run. */
   readonly aliases?: readonly string[];
   /** The queue for a push that names none: 1 to 80 letters, digits, `_` or `-`. Defaults to `default`. */
-  readonly queue?: string;
+  readonly queue?: string | undefined;
   /** The job's connection. Defaults to the connection of the `Queue` that pushes it. */
-  readonly connection?: string;
+  readonly connection?: string | undefined;
   /** How many times the job may run. Both 0 and 1 mean once. Defaults to null, which uses the worker's setting. */
-  readonly maxAttempts?: number | null;
+  readonly maxAttempts?: number | null | undefined;
   /** The delay between attempts, in seconds. Defaults to `{ base: 1, factor: 4, max: 3600, jitter: 0.2 }`. With 0, a job is retried at once. */
   // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
-  readonly backoff?: Backoff<any>;
+  readonly backoff?: Backoff<any> | undefined;
   /** An integer from -100 to 100. Jobs with a higher priority run first. Defaults to 0. */
-  readonly priority?: number;
+  readonly priority?: number | undefined;
   /** The seconds after which the job of an unresponsive worker is redelivered. Defaults to the connection's lease. */
-  readonly leaseSeconds?: number;
+  readonly leaseSeconds?: number | undefined;
   /** How many seconds the job may take, including its middleware. There is no limit by default. */
-  readonly timeoutSeconds?: number;
+  readonly timeoutSeconds?: number | undefined;
   /** A job that has not started this many seconds after its due time fails without running. There is no limit by default. */
-  readonly expiresInSeconds?: number;
+  readonly expiresInSeconds?: number | undefined;
   /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the connection's `track`. */
-  readonly track?: TrackOption;
+  readonly track?: TrackOption | undefined;
   /**
    * Returns the group of a job when it is pushed, such as its tenant, or null or undefined for none. The groups of a queue
    * take turns, and `limits.<queue>.perGroup` applies to each. RabbitMQ and SQS do not support groups.
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
-  readonly group?: (job: any) => GroupName | undefined;
+  readonly group?: ((job: any) => GroupName | undefined) | undefined;
   /**
    * Gives the handler durable steps, and tracks the job. It fails if it has not finished `deadlineSeconds` after its start.
    * That defaults to 366 days, which is also the most. The boot fails if a decorator wraps the handler, because a transaction
    * around steps never commits. `allowDecorators` permits that, for decorators that hold nothing open, such as those for tracing.
    */
-  readonly steps?: boolean | { readonly deadlineSeconds?: number; readonly allowDecorators?: boolean };
+  readonly steps?:
+    | boolean
+    | { readonly deadlineSeconds?: number; readonly allowDecorators?: boolean }
+    | undefined;
   /**
    * Runs the middleware and the handler in a child process, with the application's providers. A handler that blocks, leaks or
    * crashes there harms no other job. An attempt fails if the resident memory of that whole process exceeds `maxMemoryMb`.
    */
-  readonly isolated?: boolean | { readonly maxMemoryMb?: number };
+  readonly isolated?: boolean | { readonly maxMemoryMb?: number } | undefined;
   /** The properties that hold the constructor's arguments, in order. By default they are read from its source. */
   readonly args?: readonly string[];
   /** The injection tokens for the parameters of `handle()`, in order. Defaults to the parameters' emitted types. */
-  readonly inject?: readonly unknown[];
+  readonly inject?: readonly unknown[] | undefined;
 }
 
 /** The options that queued listeners have too. */

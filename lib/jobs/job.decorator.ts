@@ -13,6 +13,7 @@ import {
 } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
 import { INJECT, JOB_OPTIONS, type JobOptions } from './job-options.js';
+import { assertRepeatsOptions, rememberSettings } from './parent-options.js';
 import {
   type CheckedDecorator,
   type JobClasses,
@@ -30,6 +31,8 @@ const ON_FAILED_OPTIONS = strictOptions({ inject: INJECT } satisfies EntriesOf<O
  *
  * Each constructor argument is read from the property that it is assigned to, and stored under that property's name. It
  * must be JSON data, a Date, a bigint, a Buffer or undefined, unless the parameter has `@Arg()`.
+ *
+ * A subclass inherits no option. Its `@Job()` must repeat each option of its parent, or reset it with `undefined`.
  *
  * @throws JobDeclarationException if the class or an option is invalid
  * @publicApi
@@ -49,6 +52,7 @@ function declareJob(target: AnyJobClass, options: JobOptions): void {
   if (name === '') {
     throw new JobDeclarationException("A job class has no name. Name the class, or use @Job({ name: '…' }).");
   }
+  assertRepeatsOptions(target, options);
   storeDefinition(settings, {
     target,
     name,
@@ -56,6 +60,7 @@ function declareJob(target: AnyJobClass, options: JobOptions): void {
     args: planConstructor(target, settings.args ?? null, { title, isJob: true, job: name, prefix: '' }),
     ...ownMethodsOf(target, options.inject),
   });
+  rememberSettings(target, settings);
 }
 
 /** Reads which of `handle()` and `failed()` a job class has. */

@@ -125,7 +125,7 @@ function errorOf(outcomes: readonly SettleOutcome[]): unknown {
 }
 
 class Timed extends LabelledJob {}
-Job({ args: ['label', 'secret'], timeoutSeconds: 0.01 })(Timed);
+Job({ args: ['label', 'secret'], backoff: 0, timeoutSeconds: 0.01 })(Timed);
 
 const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   ConnectionFailed: {

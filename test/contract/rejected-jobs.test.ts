@@ -28,9 +28,9 @@ function errorWith(code: string, ...facts: (string | number)[]): object {
 }
 
 test('two jobs with one name fail the boot', async () => {
-  @Job({ name: 'mail.send' })
+  @Job({ name: 'mail.send', backoff: 0 })
   class SendMail extends LabelledJob {}
-  @Job({ name: 'mail.send' })
+  @Job({ name: 'mail.send', backoff: 0 })
   class SendNewsletter extends LabelledJob {}
   await expect(boot(memory(), provideJobs(SendMail, SendNewsletter))).rejects.toMatchObject(
     errorWith('JOB_DECLARATION', 'SendMail', 'SendNewsletter', 'mail.send'),

@@ -198,7 +198,7 @@ describe('a run-time schedule', () => {
 
   it("with overlap: 'skip' follows its job, although its last job is in the old queue", async () => {
     class Moved extends LabelledJob {}
-    Job({ name: 'LabelledJob', args: ['label', 'secret'], queue: 'new' })(Moved);
+    Job({ name: 'LabelledJob', args: ['label', 'secret'], backoff: 0, queue: 'new' })(Moved);
     const site = await openSite();
     await new QueueSchedules(site.queue).upsert('sync', { everySeconds: 1, overlap: 'skip', job: job() });
     await site.skip(1);

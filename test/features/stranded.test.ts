@@ -250,7 +250,7 @@ describe('a run-time schedule', () => {
 
   it('follows its job to another queue, unless it names a queue itself', async () => {
     class Moved extends LabelledJob {}
-    Job({ name: 'LabelledJob', args: ['label', 'secret'], queue: 'new' })(Moved);
+    Job({ name: 'LabelledJob', args: ['label', 'secret'], backoff: 0, queue: 'new' })(Moved);
     const site = await openSite();
     const schedules = new QueueSchedules(site.queue);
     await schedules.upsert('follows', { everySeconds: 1, job: job('follows') });

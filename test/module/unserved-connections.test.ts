@@ -79,7 +79,7 @@ describe('a worker process', () => {
   });
 
   test('gives a flag that leaves each queue with its connection', async () => {
-    @Job({ connection: 'audit' })
+    @Job({ connection: 'audit', queue: 'default' })
     class Audit extends Payment {}
     const connections = { default: durable, ledger: durable, audit: durable };
     @Module({

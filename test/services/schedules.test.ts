@@ -16,7 +16,7 @@ const pass = (seconds: number) => passInSteps(seconds, 500);
 
 function jobClass(name: string, queue: string, options = {}) {
   class Named extends LabelledJob {}
-  Job({ name, queue, args: ['label', 'secret'], ...options })(Named);
+  Job({ name, queue, args: ['label', 'secret'], backoff: 0, ...options })(Named);
   return Object.assign(Named, { queue });
 }
 

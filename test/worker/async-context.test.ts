@@ -58,7 +58,7 @@ test('a job neither sees nor changes the store of the code that runs the worker'
 });
 
 class Timed extends LabelledJob {}
-Job({ args: ['label', 'secret'], timeoutSeconds: 0.05 })(Timed);
+Job({ args: ['label', 'secret'], backoff: 0, timeoutSeconds: 0.05 })(Timed);
 
 test("an abort listener does not run with another job's store", async () => {
   const fixture = new WorkerFixture(new ScriptedBackend(), [LabelledJob, Timed]);

@@ -22,7 +22,7 @@ const NEIGHBOURS = {
 const ALL_RUNS = ['blocks 1', 'keyed 1', 'plain 1', 'throws 1', 'throws 2', 'tracked 1'];
 
 class ShortLease extends LabelledJob {}
-Job({ args: ['label', 'secret'], leaseSeconds: 1 })(ShortLease);
+Job({ args: ['label', 'secret'], backoff: 0, leaseSeconds: 1 })(ShortLease);
 
 describeOnEachSite(
   'a job that blocks the event loop for longer than its lease',

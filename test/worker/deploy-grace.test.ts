@@ -231,7 +231,7 @@ test.each([
 });
 
 test('a renamed class runs the jobs that were pushed under its alias', async () => {
-  @Job({ args: ['label', 'secret'], aliases: ['LabelledJob'] })
+  @Job({ args: ['label', 'secret'], backoff: 0, aliases: ['LabelledJob'] })
   class Renamed extends LabelledJob {}
   const fixture = new WorkerFixture(new ScriptedBackend(), [Renamed]);
   await fixture.push('a');

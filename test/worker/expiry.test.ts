@@ -10,7 +10,7 @@ import { FeatureFixture, firedBy, memoryServers } from '../support/feature-fixtu
 import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 class Urgent extends LabelledJob {}
-Job({ args: ['label', 'secret'], expiresInSeconds: 60 })(Urgent);
+Job({ args: ['label', 'secret'], backoff: 0, expiresInSeconds: 60 })(Urgent);
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'] }));
 afterEach(() => void vi.useRealTimers());

@@ -168,7 +168,7 @@ test('it can put a job off, which then was not started', async () => {
   expect(fixture.backend.applied).toEqual(['defer']);
 });
 
-@Job({ args: ['label', 'secret'], timeoutSeconds: 0.01 })
+@Job({ args: ['label', 'secret'], backoff: 0, timeoutSeconds: 0.01 })
 class Timed extends LabelledJob {}
 
 test('the timeout covers a middleware that hangs, and the job does not begin afterwards', async () => {

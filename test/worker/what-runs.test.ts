@@ -9,7 +9,7 @@ import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js'
 
 const LEASE = 90;
 
-@Job({ args: ['label', 'secret'], timeoutSeconds: 100_000 })
+@Job({ args: ['label', 'secret'], backoff: 0, timeoutSeconds: 100_000 })
 class Bounded extends LabelledJob {}
 
 function pausing(fixture: WorkerFixture): PausingBackend {
@@ -140,7 +140,7 @@ test('a handler that was abandoned is logged with advice', async () => {
   await processed;
 });
 
-@Job({ args: ['label', 'secret'], timeoutSeconds: 0.01 })
+@Job({ args: ['label', 'secret'], backoff: 0, timeoutSeconds: 0.01 })
 class Brief extends LabelledJob {}
 
 test('a worker whose slots are all abandoned says what to do', async () => {

@@ -133,7 +133,7 @@ export class InterruptedStep extends KeyedJob {
 }
 
 /** Only a worker that is fixed has this class. */
-@Job({ args: ['label', 'behaviour', 'date', 'data'] })
+@Job({ args: ['label', 'behaviour', 'date', 'data'], maxAttempts: null, backoff: 0 })
 class DeployedStep extends Step {}
 
 async function run(

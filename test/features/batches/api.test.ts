@@ -12,7 +12,7 @@ import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.
 useVirtualTime();
 
 class UnregisteredJob extends LabelledJob {}
-Job({ args: ['label', 'secret'] })(UnregisteredJob);
+Job({ args: ['label', 'secret'], backoff: 0 })(UnregisteredJob);
 
 const DAY_MS = 24 * 3_600_000;
 const job = (label = 'a') => new LabelledJob(label);

@@ -226,7 +226,7 @@ it('stops between steps and at a checkpoint in a graceful shutdown', async () =>
 });
 
 class Before extends LabelledJob {}
-Job({ name: 'Order', args: ['label', 'secret'] })(Before);
+Job({ name: 'Order', args: ['label', 'secret'], backoff: 0 })(Before);
 
 it.for([true, false])('keeps the key of a job whose class gains steps (tracked: %s)', async (track) => {
   const { site, queue, go, here } = await open();

@@ -228,7 +228,7 @@ describe('a class that has lost its steps', () => {
       await steps.waitFor('go');
     });
     class Plain extends LabelledJob {}
-    Job({ name: 'Order', args: ['label', 'secret'] })(Plain);
+    Job({ name: 'Order', args: ['label', 'secret'], backoff: 0 })(Plain);
     const next = site.process({ jobs: [Plain] });
     next.handler = site.note('whole handler');
     return { site, job, runNext: () => site.drain(next) };

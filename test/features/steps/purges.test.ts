@@ -20,7 +20,7 @@ const clear = (site, queue = site.name, scope = {}) =>
   new ClearableQueue(site.main.queue).clear(queue, scope);
 
 class Export extends LabelledJob {}
-Job({ name: 'Export', args: ['label', 'secret'], track: true, leaseSeconds: 3_600 })(Export);
+Job({ name: 'Export', args: ['label', 'secret'], backoff: 0, track: true, leaseSeconds: 3_600 })(Export);
 
 it('undoes a job whose new message is purged while the old one runs', async () => {
   const site = await shop(undefined, BROKER);

@@ -10,7 +10,7 @@ import { describeOnEachSite } from '../../support/feature-sites.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
 class ShortLeaseJob extends LabelledJob {}
-Job({ args: ['label', 'secret'], leaseSeconds: 1 })(ShortLeaseJob);
+Job({ args: ['label', 'secret'], backoff: 0, leaseSeconds: 1 })(ShortLeaseJob);
 
 describeOnEachSite('tracked jobs', (servers, backend) => {
   const isBroker = backend === 'rabbitmq' || backend === 'sqs';
