@@ -136,7 +136,6 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
     storeDefinition(settings, {
       target,
       name,
-      explicitName: true,
       origin: 'defineJob',
       args: [plan],
       ...ownMethodsOf(target, settings.inject),

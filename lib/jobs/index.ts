@@ -5,6 +5,7 @@ export * from './arguments/serialize.js';
 export * from './arguments/size-budget.js';
 export * from './bullmq-advice.js';
 export * from './chunk-handler.js';
+export * from './class-names.js';
 export * from './define-job.js';
 export * from './delivery-scope.js';
 export * from './generators.js';

@@ -9,6 +9,7 @@ import {
 } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { ArgumentPlan } from './arguments/argument-plan.js';
+import { unstableName } from './class-names.js';
 import type { Backoff, SharedJobSettings, StepsSettings } from './job-options.js';
 import { declareRelatives } from './job-relatives.js';
 
@@ -92,8 +93,8 @@ export interface OnJobFailedOptions {
 export interface JobDefinition {
   readonly target: AnyJobClass;
   readonly name: string;
-  /** False if the name is the class name, which a minifier may have shortened. */
-  readonly explicitName?: boolean;
+  /** The name is the class name, and a build tool seems to have changed it. Such a class cannot be pushed or registered. */
+  readonly hasUnstableName?: boolean;
   /** What has generated the class. It is undefined for a class with `@Job()`. */
   readonly origin?: 'defineJob' | 'listener';
   readonly aliases: readonly string[];
@@ -236,6 +237,10 @@ export function jobDefinitionOf(job: unknown): JobDefinition {
       ? `the class ${job.name} itself. Pass new ${job.name}(…).`
       : `${describeType(job)}. Write a class with @Job() or defineJob(), and pass new ThatClass(…).`;
   throw new JobDeclarationException(`Expected an instance of a class that has @Job(), but got ${problem}`);
+}
+
+export function assertStableName({ name, hasUnstableName }: JobDefinition): void {
+  if (hasUnstableName) throw unstableName(`Job class "${name}"`, name, "@Job({ name: '…' })");
 }
 
 /** Returns the result of the job's `uniqueKey()` method, or null if it has none. Throws if the result is invalid. */

@@ -1,13 +1,5 @@
 import { JobDeclarationException } from '../contract/index.js';
-import type { JobDefinition } from './job-definition.js';
-
-/** Throws for a class name that is probably minified, because jobs stored under it would be unknown to the next build. */
-export function assertNotMinified(className: string, subject: string, option: string): void {
-  if (className.length >= 3) return;
-  throw new JobDeclarationException(
-    `${subject}: the class name looks minified, so it may change with the next build. Set a stable name with ${option}.`,
-  );
-}
+import { assertStableName, type JobDefinition } from './job-definition.js';
 
 /** The job classes that an application registers. A worker never constructs any other class. */
 export class JobRegistry {
@@ -17,12 +9,12 @@ export class JobRegistry {
   /**
    * Registers a class under its name and its aliases. Adding the same class again does nothing.
    *
-   * @throws JobDeclarationException if another class has one of the names, or the name looks minified
+   * @throws JobDeclarationException if another class has one of the names, or a build tool has changed the name
    */
   add(definition: JobDefinition): void {
     const { target, name, aliases } = definition;
     if (this.#byTarget.has(target)) return;
-    if (!definition.explicitName) assertNotMinified(name, `Job class "${name}"`, "@Job({ name: '…' })");
+    assertStableName(definition);
     const names = [name, ...aliases];
     const taken = names.find((each) => this.#byName.has(each));
     if (taken !== undefined) {

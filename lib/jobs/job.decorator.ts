@@ -3,6 +3,7 @@ import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, parseOptions, strictOptions } from '../internal/options.js';
 import type { DeclarationMismatch } from './arguments/arg.decorator.js';
 import { planConstructor } from './arguments/plan-constructor.js';
+import { isUnstableName } from './class-names.js';
 import {
   type AnyJobClass,
   isJobClass,
@@ -56,7 +57,7 @@ function declareJob(target: AnyJobClass, options: JobOptions): void {
   storeDefinition(settings, {
     target,
     name,
-    explicitName: settings.name !== undefined,
+    hasUnstableName: settings.name === undefined && isUnstableName(name),
     args: planConstructor(target, settings.args ?? null, { title, isJob: true, job: name, prefix: '' }),
     ...ownMethodsOf(target, options.inject),
   });

@@ -1,6 +1,6 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { JobDeclarationException } from '../contract/index.js';
-import { assertNotMinified, type JobDefinition } from '../jobs/index.js';
+import { isUnstableName, type JobDefinition, unstableName } from '../jobs/index.js';
 import { ownMetadataList } from '../jobs/metadata.js';
 import {
   addJobSource,
@@ -79,8 +79,8 @@ function createListener(
   const className = prototype.constructor.name;
   // Minifiers keep the method's name, because it is passed to the decorator as a string.
   const id = settings.id ?? `${className}.${method}`;
-  if (settings.id === undefined)
-    assertNotMinified(className, `Listener "${id}"`, "@OnQueuedEvent(event, { id: '…' })");
+  if (settings.id === undefined && isUnstableName(className))
+    throw unstableName(`Listener "${id}"`, id, "@OnQueuedEvent(event, { id: '…' })");
   const listener = readListenerMethod(prototype, method, settings.types, `Listener ${id}`);
   const definition = settings.inline ? null : defineListenerJob(id, listener, settings);
   return { ...mark, ...listener, id, definition, wrapper, host };

@@ -160,7 +160,6 @@ export function defineListenerJob(
     {
       target,
       name: id,
-      explicitName: true,
       origin: 'listener',
       args,
       hasHandle: true,

@@ -27,6 +27,7 @@ import {
 import { encryptArguments, type Keyring } from '../encryption/index.js';
 import { randomIdDigits } from '../internal/random.js';
 import {
+  assertStableName,
   BudgetExceeded,
   encodeArguments,
   encodeInstance,
@@ -158,6 +159,7 @@ export function checkPush(
       `${call}: only push() and pushMany() accept onDuplicate: '${options.onDuplicate}'. Push this job on its own.`,
     );
   }
+  assertStableName(definition);
   const key = options.uniqueKey ?? uniqueKeyOf(job);
   const isKeyInStateStore = key !== null && keepsKeysInStateStore(backend);
   const delaySeconds =

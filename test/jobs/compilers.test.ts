@@ -111,3 +111,30 @@ describe.for(Object.keys(COMPILERS))('with %s', (compiler) => {
     expect(node(`worker.${format}`)).toBe('service loaded\nshipped 1 10\nshipped 2 20\n');
   });
 });
+
+test.for([
+  [{}, 'JOB_DECLARATION'],
+  [{ minify: true }, 'JOB_DECLARATION'],
+  [{ minify: true, keepNames: true }, 'UploadToS3'],
+])('a job class in a bundle of esbuild with %o gives %s', ([options, expected]) => {
+  const cwd = mkdtempSync(join(build, 'compiled-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const source = `
+    import { connectQueue, Job, memory } from '@kinetis/nestjs-queue';
+    @Job()
+    class UploadToS3 {}
+    connectQueue(memory(), { logger: false }).then(async (client) => {
+      console.log(await client.queue.push(new UploadToS3()).then(() => UploadToS3.name, (error) => error.code));
+      await client.close();
+    });`;
+  load('esbuild').buildSync({
+    ...options,
+    stdin: { contents: COMPILERS['tsc']!(source, true), resolveDir: cwd },
+    outfile: join(cwd, 'main.cjs'),
+    bundle: true,
+    platform: 'node',
+    external: ['@nestjs/*'],
+  });
+
+  expect(execFileSync(process.execPath, ['main.cjs'], { cwd, encoding: 'utf8' })).toBe(`${expected}\n`);
+});

@@ -55,13 +55,6 @@ describe('JobRegistry', () => {
     expect(registry.definitions()).toHaveLength(1);
   });
 
-  it('rejects a name that a minifier made, unless it was given on purpose', () => {
-    expect(() => registryOf(declare('t'))).toThrow(mentions('"t"', '@Job({ name'));
-    expect(() => registryOf(declare('a1'))).toThrow(JobDeclarationException);
-    expect(registryOf(declare('t', { name: 't' })).find('t')).not.toBeNull();
-    expect(registryOf(declare('abc')).find('abc')).not.toBeNull();
-  });
-
   it('is not shared between applications', () => {
     registryOf(declare('Report'));
     expect(new JobRegistry().find('Report')).toBeNull();

@@ -1,6 +1,7 @@
 import 'reflect-metadata';
 import { JobDeclarationException } from '../../contract/index.js';
 import { describeType } from '../../internal/describe.js';
+import { isGeneratedName } from '../class-names.js';
 import { classChain } from '../constructor/syntax.js';
 import { builtInCodec, type Codec, type EnumObject } from './built-in-codecs.js';
 import { type ArgCodec, customCodec, type StandardSchema } from './custom-codecs.js';
@@ -131,6 +132,14 @@ export function declaredCodec(where: string, ...declarations: readonly unknown[]
   }
   if (new Set(classes.map(({ name }) => name)).size < classes.length) {
     throw new JobDeclarationException(`${where} lists two classes with the same name. Rename one of them.`);
+  }
+  // A single class is stored without its name.
+  const renamed = classes.length > 1 ? classes.find(({ name }) => isGeneratedName(name)) : undefined;
+  if (renamed !== undefined) {
+    throw new JobDeclarationException(
+      `${where} stores the names of its classes, but "${renamed.name}" seems to come from a bundler or a minifier. Keep ` +
+        "class names in your build, as esbuild's keepNames does. Let the stored jobs finish before you deploy that build.",
+    );
   }
   return taggedCodec(classes);
 }

@@ -17,7 +17,6 @@ export function define(target: JobClass, changes: Partial<JobDefinition> = {}): 
   return {
     target,
     name: target.name,
-    explicitName: false,
     aliases: [],
     queue: 'default',
     connection: null,
