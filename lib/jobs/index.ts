@@ -1,5 +1,6 @@
 export * from './arguments/arg.decorator.js';
 export type { ArgCodec, StandardSchema } from './arguments/custom-codecs.js';
+export { assertNoLostField } from './arguments/lost-fields.js';
 export * from './arguments/redact.js';
 export * from './arguments/serialize.js';
 export * from './arguments/size-budget.js';

@@ -9,6 +9,7 @@ import {
 } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { ArgumentPlan } from './arguments/argument-plan.js';
+import { privateGettersOf } from './arguments/lost-fields.js';
 import { unstableName } from './class-names.js';
 import type { Backoff, SharedJobSettings, StepsSettings } from './job-options.js';
 import { declareRelatives } from './job-relatives.js';
@@ -119,6 +120,8 @@ export interface JobDefinition {
   /** Its result has not been validated. */
   readonly group?: ((job: PushableJob) => unknown) | undefined;
   readonly args: readonly ArgumentPlan[];
+  /** The getters that return a `#private` field. */
+  readonly privateGetters?: readonly string[];
   /** It is false if the class leaves its handler to a provider. */
   readonly hasHandle: boolean;
   readonly inject: readonly unknown[] | null;
@@ -145,6 +148,7 @@ export function storeDefinition(
     ...fields,
     aliases,
     relatives: declareRelatives(fields.name, aliases, parent),
+    privateGetters: privateGettersOf(fields),
     queue: settings.queue,
     connection: settings.connection ?? null,
     maxAttempts: settings.maxAttempts,

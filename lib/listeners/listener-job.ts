@@ -1,6 +1,8 @@
 import { JobDeclarationException } from '../contract/index.js';
 import { type ArgumentPlan, planArgument } from '../jobs/arguments/argument-plan.js';
 import { builtInCodec, type Codec, plainCodec, stringCodec } from '../jobs/arguments/built-in-codecs.js';
+import { CodecFailure } from '../jobs/arguments/custom-codecs.js';
+import { describeLostField, LOST_FIELD_ADVICE, privateGettersOf } from '../jobs/arguments/lost-fields.js';
 import { isClass, planConstructor } from '../jobs/arguments/plan-constructor.js';
 import {
   copyWireValue,
@@ -207,7 +209,7 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
   }
   const job = `${id}, event class ${target.name}`;
   const args = planConstructor(target, null, { title, isJob: false, job, prefix: `${name}.` });
-  const type = { name: job, target, args };
+  const type = { name: job, target, args, privateGetters: privateGettersOf({ name: job, target, args }) };
   return {
     parts: args.length > 0 ? args : undefined,
     encode(value, budget, undefinedArgs) {
@@ -217,8 +219,10 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
           ? new InvalidValue(`an instance of a subclass of ${target.name}`)
           : wrongType(value, `an instance of ${target.name}`);
       }
-      if (args.length > 0) return encodeInstance(type, value, budget, undefinedArgs);
-      return toWireValue(Object.fromEntries(Object.entries(value)), budget);
+      if (args.length === 0) return toWireValue(Object.fromEntries(Object.entries(value)), budget);
+      const lost = describeLostField(type, value);
+      if (lost !== undefined) throw new CodecFailure(`an event with ${lost}`, LOST_FIELD_ADVICE);
+      return encodeInstance(type, value, budget, undefinedArgs);
     },
     decode(value, undefinedArgs) {
       const stored = copyWireValue(value);

@@ -27,6 +27,7 @@ import {
 import { encryptArguments, type Keyring } from '../encryption/index.js';
 import { randomIdDigits } from '../internal/random.js';
 import {
+  assertNoLostField,
   assertStableName,
   BudgetExceeded,
   encodeArguments,
@@ -39,7 +40,6 @@ import {
   SizeBudget,
   uniqueKeyOf,
   secretGroupWarning,
-  unstableSchemaWarning,
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
 import { withCaptured } from './captured-metadata.js';
@@ -160,6 +160,8 @@ export function checkPush(
     );
   }
   assertStableName(definition);
+  // This comes before uniqueKey() and the group function, which may cache their results in fields.
+  assertNoLostField(call, definition, job);
   const key = options.uniqueKey ?? uniqueKeyOf(job);
   const isKeyInStateStore = key !== null && keepsKeysInStateStore(backend);
   const delaySeconds =
@@ -318,7 +320,7 @@ export function encodePush(
 
 function argumentsOf({ definition, job, target, group }: CheckedPush, budget: SizeBudget): StoredArguments {
   const stored = encodeArguments(definition, job, budget);
-  const warning = unstableSchemaWarning(definition) ?? secretGroupWarning(definition, stored.args, group);
+  const warning = secretGroupWarning(definition, stored.args, group);
   if (warning !== undefined) target.warnOnce(warning);
   const args = encryptArguments(target.keyring, definition, stored.args);
   return args === stored.args ? stored : { ...stored, args };

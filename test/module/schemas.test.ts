@@ -13,6 +13,17 @@ const connections = () => ({ default: memory({ stateStore: true }) });
 const generated = z.object({ key: z.string().trim().default(randomUUID) });
 const lowerCase = z.string().toLowerCase();
 
+let isPushing = false;
+/** Stands for a default that was added while the job was waiting. A push would reject it. */
+const generatedInWorker = z.string().default(() => (isPushing ? '' : randomUUID()));
+
+async function pushBeforeDeploy(push: () => Promise<unknown>): Promise<void> {
+  isPushing = true;
+  const pushed = push();
+  isPushing = false;
+  await pushed;
+}
+
 /** A job class whose `data` is a constructor argument. */
 function classWith(declaration, sensitive = false) {
   const mark = sensitive ? Sensitive() : () => undefined;
@@ -29,7 +40,7 @@ const definedWith = (schema, sensitive?) => defineJob('checked', { schema, sensi
 async function fail(TheJob, data, quote = (_) => 'down') {
   const handler = provider(JobHandler(TheJob), (job) => Promise.reject(new Error(quote(job.data))));
   const { app, queue, log } = await boot([handler], { connections: connections(), worker: {} });
-  await queue.push(new TheJob(data));
+  await pushBeforeDeploy(() => queue.push(new TheJob(data)));
   const list = async () => (await (await app.resolve(QueueAdmin)).search({ states: ['failed'] })).jobs;
   await waitFor('the failure', async () => (await list()).length === 1);
   return { logged: log.event('job.failed')[0], listed: (await list())[0] };
@@ -44,8 +55,8 @@ describe('an error that quotes a secret as the handler got it is redacted', () =
 
   test.each([
     ['a field', definedWith(z.object({ key: lowerCase }), ['key']), { key: 'SECRET' }, ({ key }) => key],
-    ['a generated field', definedWith(generated, ['key']), {}, ({ key }) => key],
-    ['generated data', definedWith(z.string().default(randomUUID), true), undefined, String],
+    ['a generated field', definedWith(z.object({ key: generatedInWorker }), ['key']), {}, ({ key }) => key],
+    ['generated data', definedWith(generatedInWorker, true), undefined, String],
     ['a renamed field', definedWith(renamed, ['pin']), { pin: 'SECRET' }, ({ key }) => key],
     ['a derived field', definedWith(derived, ['pin']), { pin: 'SECRET' }, ({ headers }) => headers.key],
     ['a URL', wrapped((text) => new URL(text)), 'HTTPS://A.TEST/SECRET', String],
@@ -76,9 +87,9 @@ describe('an error that quotes a secret as the handler got it is redacted', () =
     expect(listed.error.message).toBe('user anna');
   });
 
-  test('for an argument of an event, whose push warns too', async () => {
+  test('for an argument of an event', async () => {
     class Invited {
-      constructor(@Arg(generated) readonly data: unknown) {}
+      constructor(@Arg(z.object({ key: generatedInWorker })) readonly data: unknown) {}
     }
     class Mails {
       @OnQueuedEvent('invited', { types: [Invited], sensitive: true })
@@ -89,11 +100,10 @@ describe('an error that quotes a secret as the handler got it is redacted', () =
     const imports = [EventEmitterModule.forRoot(), KinetisQueueListenersModule];
     const { app, log } = await boot([Mails], { connections: connections(), worker: {}, imports });
 
-    await app.get(EventEmitter2).emitAsync('invited', new Invited({}));
+    await pushBeforeDeploy(() => app.get(EventEmitter2).emitAsync('invited', new Invited({})));
 
     await waitFor('the failure', async () => log.event('job.failed').length === 1);
     expect(log.event('job.failed')[0].error).toContain(HIDDEN);
-    expect(log.warnings('schema')).toHaveLength(1);
   });
 });
 
@@ -129,7 +139,7 @@ describe('displays show only what is both stored and given to the handler', () =
       { pin: 'secret' },
       { pin: HIDDEN },
     ],
-    ['a default', definedWith(generated), {}, {}],
+    ['a default', definedWith(z.object({ key: generatedInWorker })), {}, {}],
     [
       'a renamed secret',
       definedWith(renamed, ['pin']),
@@ -160,40 +170,48 @@ describe('displays show only what is both stored and given to the handler', () =
 });
 
 describe('a schema whose output changes between attempts', () => {
+  const REJECTED = { code: 'UNSERIALIZABLE_JOB' };
+  const TODAY = new Date().toISOString().slice(0, 10);
   let calls = 0;
   const withDefault = (make) => definedWith(v.object({ at: v.optional(v.any(), make) }));
 
   test.each([
-    ['a random default', 1, classWith(generated), {}],
-    ['a nested one', 1, definedWith(z.array(generated)), [{ key: 'a' }, {}]],
-    ['one for all the data', 1, definedWith(z.string().default(randomUUID)), undefined],
-    ['a random transform', 1, definedWith(z.string().transform((id) => id + Math.random())), 'a'],
-    ['a deadline', 1, withDefault(() => new Date(Date.now() + 1e9)), {}],
-    ['the time in seconds', 1, withDefault(() => Math.floor(Date.now() / 1_000) + 30 * 86_400), {}],
-    ['the month', 1, withDefault(() => new Date().toISOString().slice(0, 7)), { placed: new Date() }],
-    ['a value that rarely changes', 1, withDefault(() => Math.floor((calls += 1) / 5)), {}],
-    ['the day', 1, withDefault(() => new Date().toISOString().slice(0, 10)), {}],
-    ['a constant default', 0, withDefault(() => ({ since: new Date(0), format: () => 'a' })), {}],
-    ['a parsed time', 0, definedWith(z.coerce.date()), new Date().toISOString()],
-    ['a moved time', 0, definedWith(z.any().transform(({ a }) => ({ b: new Date(a) }))), { a: Date.now() }],
-  ])('with %s gives %i warnings', async (_, warnings, TheJob, data) => {
-    const { queue, log } = await boot([], { connections: connections() });
+    ['a random default', classWith(generated), {}],
+    ['a nested one', definedWith(z.array(generated)), [{ key: 'a' }, {}]],
+    ['one for all the data', definedWith(z.string().default(randomUUID)), undefined],
+    ['a random transform', definedWith(z.string().transform((id) => id + Math.random())), 'a'],
+    ['a deadline', withDefault(() => new Date(Date.now() + 1e9)), {}],
+    ['the time in seconds', withDefault(() => Math.floor(Date.now() / 1_000) + 30 * 86_400), {}],
+    ['the month', withDefault(() => new Date().toISOString().slice(0, 7)), { placed: new Date() }],
+    ['a value that rarely changes', withDefault(() => Math.floor((calls += 1) / 5)), {}],
+    ['the year', withDefault(() => new Date().getFullYear()), {}],
+    ['the day', withDefault(() => new Date().toISOString().slice(0, 10)), {}],
+  ])('with %s is rejected by each push', async (_, TheJob, data) => {
+    const { queue } = await boot([], { connections: connections() });
 
-    await queue.push(new TheJob(data));
-    expect(log.warnings('checked')).toHaveLength(warnings);
-    await queue.pushMany([new TheJob(data)]);
-    expect(log.warnings('checked')).toHaveLength(warnings);
+    await expect(queue.push(new TheJob(data))).rejects.toMatchObject(REJECTED);
+    await expect(queue.pushMany([new TheJob(data)])).rejects.toMatchObject(REJECTED);
   });
 
-  test('warns at the first push that leaves the value out, also later in a chain', async () => {
+  test.each([
+    ['a constant default', withDefault(() => ({ since: new Date(0), format: () => 'a' })), {}],
+    ['a parsed time', definedWith(z.coerce.date()), new Date().toISOString()],
+    ['a moved time', definedWith(z.any().transform(({ a }) => ({ b: new Date(a) }))), { a: Date.now() }],
+    ['a constant that is near the current time', withDefault(TODAY), {}],
+    ['a check against the clock', definedWith(z.coerce.date().refine((at) => at < new Date())), TODAY],
+  ])('is not one with %s', async (_, TheJob, data) => {
+    const { queue } = await boot([], { connections: connections() });
+
+    await expect(queue.push(new TheJob(data))).resolves.toBeTypeOf('string');
+  });
+
+  test('is rejected only if the push leaves the value out, also later in a chain', async () => {
     const [First, Checked] = [defineJob('first'), definedWith(generated)];
-    const { queue, log } = await boot([], { connections: connections() });
+    const { queue } = await boot([], { connections: connections() });
     await queue.push(new Checked({ key: ' given ' }));
-    expect(log.warnings('checked')).toEqual([]);
 
-    await queue.chain([new First(), new Checked({})]);
-
-    expect(log.warnings('checked')).toHaveLength(1);
+    await expect(queue.chain([new First(), new Checked({})])).rejects.toMatchObject(REJECTED);
+    await queue.push(new Checked({ key: 'given' }));
   });
 });
 

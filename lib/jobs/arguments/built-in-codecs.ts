@@ -1,6 +1,6 @@
 import { types } from 'node:util';
 import type { WireValue } from '../../contract/index.js';
-import type { Parse, StabilityCheck } from './schema-output.js';
+import type { Parse } from './schema-output.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-value.js';
 
@@ -23,7 +23,6 @@ export interface Codec {
     readonly parse: Parse;
     /** Like `parse`, but its error always names the fields that the schema declares. */
     readonly check: Parse;
-    readonly stability: StabilityCheck;
   };
 }
 

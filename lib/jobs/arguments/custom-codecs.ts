@@ -86,12 +86,15 @@ export function schemaCodec(schema: StandardSchema, input: Codec, isWholeJob = f
     const copy = (): unknown => (stored === undefined ? stored : input.decode(stored, []));
     // Plain data needs no decoding, and what a schema changes in place is stored.
     const output = parse(input === plainCodec ? stored : copy());
-    stability.check(value, output, copy);
-    return output;
+    if (!stability.generatesValue(value, output, copy)) return output;
+    throw new CodecFailure(
+      'given a new value by its schema each time, such as an id or the current time',
+      "A job stores its schema's input, so each attempt would see other data. Create the value before the push, and pass it in.",
+    );
   };
   return {
     isCustom: true,
-    schema: { input, parse, check: (value) => validate(schema, value, true), stability },
+    schema: { input, parse, check: (value) => validate(schema, value, true) },
     encode(value, budget, undefinedArgs) {
       const encoded = input.encode(value, budget, undefinedArgs);
       if (!budget.onlyMeasures) check(value, encoded);

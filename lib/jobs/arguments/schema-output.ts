@@ -1,5 +1,6 @@
 // A job stores its schema's input, and its handler gets the output. These functions compare the two.
 import { inspect, isDeepStrictEqual, types } from 'node:util';
+import { findAtAnyTime } from '../../internal/past-clock.js';
 import { isPlainObject } from './wire-value.js';
 
 export const REDACTED = '[redacted]';
@@ -11,37 +12,29 @@ export type Parse = (input: unknown) => unknown;
 const MAX_CHECKED_PATHS = 100;
 /** A random choice among a few values is often the same twice. */
 const REPEATS = 12;
-const DAY_MS = 86_400_000;
 
 /** Finds out whether a schema generates values, such as ids or times. Each attempt would then see other data. */
 export class StabilityCheck {
-  isUnstable = false;
-  readonly #checked = new Set<string>();
+  readonly #stable = new Set<string>();
 
   constructor(readonly parse: Parse) {}
 
-  /** Most calls only compare. The schema runs again, on a `copy` of the input, when it first changes a certain field. */
-  check(input: unknown, output: unknown, copy: () => unknown): void {
-    if (this.isUnstable) return;
-    const changes = changesOf(input, output, '', []).filter(({ path }) => !this.#checked.has(path));
-    if (changes.length === 0) return;
-    const isThorough = this.#checked.size < MAX_CHECKED_PATHS;
-    if (isThorough) {
-      for (const { path } of changes.slice(0, MAX_CHECKED_PATHS)) this.#checked.add(path);
-      // Date.now() must advance, and a push serializes its job synchronously.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1.1);
-    }
-    // Unless it is a default, a time in the output may come from one in the input.
-    this.isUnstable = hasCurrentTime(
-      hasCurrentTime(input)
-        ? [...missingFields(this.parse, copy())].map((field): unknown => Object(output)[field])
-        : changes.map(({ added }) => added),
-    );
-    for (let left = isThorough ? REPEATS : 1; left > 0 && !this.isUnstable; left -= 1) {
-      const next = this.parse(copy());
-      // Two functions are never equal, but they print alike.
-      this.isUnstable = !isDeepStrictEqual(output, next) && printed(output) !== printed(next);
-    }
+  /** Most calls only compare. The schema runs again, on a `copy` of the input, until a change to a field has proved stable. */
+  generatesValue(input: unknown, output: unknown, copy: () => unknown): boolean {
+    const paths = changedPaths(input, output, '', []).filter((path) => !this.#stable.has(path));
+    if (paths.length === 0) return false;
+    const isThorough = this.#stable.size < MAX_CHECKED_PATHS;
+    const differs = findAtAnyTime(() => {
+      for (let left = isThorough ? REPEATS : 1; left > 0; left -= 1) {
+        const next = this.parse(copy());
+        // Two functions are never equal, but they print alike.
+        if (!isDeepStrictEqual(output, next) && printed(output) !== printed(next)) return true;
+      }
+      return undefined;
+    });
+    if (differs) return true;
+    if (isThorough) for (const path of paths.slice(0, MAX_CHECKED_PATHS)) this.#stable.add(path);
+    return false;
   }
 }
 
@@ -62,41 +55,21 @@ function missingFields(parse: Parse, input: unknown): ReadonlySet<PropertyKey> {
   return missing;
 }
 
-interface AddedValue {
-  readonly path: string;
-  readonly added: unknown;
-}
-
-function changesOf(input: unknown, output: unknown, path: string, changes: AddedValue[]): AddedValue[] {
+function changedPaths(input: unknown, output: unknown, path: string, paths: string[]): string[] {
   if (isContainer(input) && isContainer(output)) {
     for (const key of Object.keys(output)) {
       if (input[key] !== output[key])
-        changesOf(input[key], output[key], Array.isArray(output) ? `${path}[]` : `${path}.${key}`, changes);
+        changedPaths(input[key], output[key], Array.isArray(output) ? `${path}[]` : `${path}.${key}`, paths);
     }
   } else if (!isDeepStrictEqual(input, output)) {
     // A schema may keep a field's value, and generate one only if it is missing or empty.
-    changes.push(input ? { path, added: undefined } : { path: `${path}=${String(input)}`, added: output });
+    paths.push(input ? path : `${path}=${String(input)}`);
   }
-  return changes;
+  return paths;
 }
 
 function printed(value: unknown): string {
   return inspect(value, { depth: 8, maxArrayLength: null, maxStringLength: null });
-}
-
-/** A time in seconds, days or months does not change during the check, so it is recognized by its value. */
-function hasCurrentTime(value: unknown): boolean {
-  return [...partsOf(value)].some((part) => {
-    // Seconds since 1970 are often a deadline, and hardly ever a constant.
-    if (typeof part === 'number') return isWithinDays(2, part) || isWithinDays(400, part * 1_000);
-    if (typeof part === 'string')
-      return /^\d{4}-\d\d/.test(part) && isWithinDays(part.length === 7 ? 32 : 2, Date.parse(part));
-    return types.isDate(part) && isWithinDays(2, part.getTime());
-  });
-}
-
-function isWithinDays(days: number, ms: number): boolean {
-  return Math.abs(ms - Date.now()) < days * DAY_MS;
 }
 
 /** The sensitive `fields` of an output, and every value that a transform has added, because it may be computed from them. */

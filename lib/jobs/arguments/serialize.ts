@@ -13,11 +13,12 @@ import { rememberDecoded } from './redact.js';
 import { BudgetExceeded, SizeBudget } from './size-budget.js';
 
 /** A job class or an event class, whose instances are stored as their constructor's arguments. */
-interface SerializableClass<Instance = object> {
+export interface SerializableClass<Instance = object> {
   readonly name: string;
   // oxlint-disable-next-line typescript/no-explicit-any -- the plans check the arguments
   readonly target: new (...args: any[]) => Instance;
   readonly args: readonly ArgumentPlan[];
+  readonly privateGetters?: readonly string[];
 }
 
 /**
@@ -37,20 +38,6 @@ export function encodeArguments(
   } catch (error) {
     throw error instanceof BudgetExceeded ? jobTooLarge(definition) : error;
   }
-}
-
-/** Call after `encodeArguments()`, which is when a schema is found to generate values. */
-export function unstableSchemaWarning({ name, args }: JobDefinition): string | undefined {
-  const plan = args.find(hasUnstableSchema);
-  return (
-    plan &&
-    `Job ${name}: the schema of "${plan.property}" generates a value, such as an id or the current time. A job stores ` +
-      "its schema's input, so each attempt will see another value. Create the value before the push, and pass it in."
-  );
-}
-
-function hasUnstableSchema({ codec, parts }: ArgumentPlan): boolean {
-  return codec.schema?.stability.isUnstable ?? parts?.some(hasUnstableSchema) ?? false;
 }
 
 export function jobTooLarge({ name }: JobDefinition): Error {
