@@ -4,7 +4,6 @@ import { Job } from '../../../lib/jobs/index.js';
 import { FeatureFixture, firedBy, memoryServers } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
-<<<<<<< HEAD
 class ChildJob extends LabelledJob {}
 Job({ args: ['label', 'secret'], backoff: 0 })(ChildJob);
 
@@ -14,10 +13,6 @@ class OtherJob {
   handle(): void {}
 }
 Job({ args: ['label'] })(OtherJob);
-=======
-class OtherJob extends LabelledJob {}
-Job({ args: ['label', 'secret'], backoff: 0 })(OtherJob);
->>>>>>> fa3c3ebc (wip)
 
 async function open() {
   const clock = { ms: Date.now(), now: () => clock.ms };
