@@ -71,9 +71,8 @@ export const HOST: Schema<string> = must(
   'a hostname or an IP address without a port',
   v.pipe(
     v.string(),
-    v.trim(),
     v.check((host) => !/[\s/@"']|^[^:]*:\d+$/.test(host)),
     v.transform((host) => host.replace(/^\[(.*)]$/, '$1')),
   ),
-  { secret: true, advice: 'Leave out quotes, and pass a URL as `url`.' },
+  { secret: true, advice: 'Leave out quotes, spaces and line breaks, and pass a URL as `url`.' },
 );

@@ -306,14 +306,14 @@ function missingBackend(variables: Variables, { isCli }: EnvironmentReader): Err
   );
 }
 
-/** `sql()` fails on first use, so a warning is enough, unless an unread `.env` file shows the mistake. */
+/** A command may not need this connection, and fails on its first use. So the CLI warns, unless an unread `.env` file shows the mistake. */
 function reportMissingDatabase(variables: Variables, reader: EnvironmentReader, warn: Warn): void {
   const selecting = selectingVariables(variables);
   const alternative = reader.isCli
     ? "pass --url or --config. The CLI cannot use the application's own database connection"
     : 'register MikroORM';
   const message = `The connection "${variables.connection}" has no database. Set one of ${selecting.join(', ')}, or ${alternative}.`;
-  if (dotEnvAdvice(variables.environment, reader, selecting) !== '') {
+  if (!reader.isCli || dotEnvAdvice(variables.environment, reader, selecting) !== '') {
     throw new QueueConfigurationException(message);
   }
   warn(message);

@@ -53,13 +53,15 @@ export async function runApplication(name, cwd) {
   await mustRun(process.execPath, ['node_modules/typescript/bin/tsc', '-p', '.'], { cwd });
   const names = backends.map((backend) => (backend === 'sql' ? 'postgres' : backend));
   await withServers(names, async (servers) => {
-    const env = Object.assign({}, process.env, ...servers.map((server) => server.env));
+    const { QUEUE_PREFIX, ...env } = Object.assign({}, process.env, ...servers.map((server) => server.env));
     await mustRun(commandIn(cwd), ['migrate'], {
       cwd,
-      env: { ...env, QUEUE_CONNECTION: 'sql', QUEUE_PREFIX: undefined },
+      env: { ...env, QUEUE_CONNECTION: 'sql' },
     });
     for (const backend of backends) {
-      const output = await mustRun(process.execPath, ['out/main.js', backend], { cwd, env });
+      // Only the connection to Redis uses this prefix, so the boot would fail with any other.
+      const withPrefix = backend === 'redis' ? { ...env, QUEUE_PREFIX } : env;
+      const output = await mustRun(process.execPath, ['out/main.js', backend], { cwd, env: withPrefix });
       if (!output.includes(GREETING))
         throw new Error(`Expected "${GREETING}" on ${backend}, but got:\n${output}`);
     }

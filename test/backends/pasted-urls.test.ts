@@ -89,6 +89,7 @@ it.each<[string, (url: string) => unknown]>([
   ['the host of a sentinel', (host) => redis({ options: { sentinels: [{ host }], name: 'a' } })],
   ['place of a sentinel', (url) => redis({ options: { sentinels: [url as never], name: 'a' } })],
   ['the host of a BullMQ class', (host) => new Queue('mail', { connection: { host } })],
-])('a URL in %s is rejected', async (_name, open) => {
+])('a URL or a carriage return in %s is rejected', async (_name, open) => {
   await errorOf(() => open('redis://app:hunter2@127.0.0.1:1'));
+  await errorOf(() => open('127.0.0.1\r'));
 });

@@ -114,7 +114,7 @@ describe('a server that the environment describes', { tags: ['fast'] }, () => {
     [{ REDIS_URL: 'redis://user:pass-word@host:port' }, ['REDIS_URL']],
     [{ REDIS_URL: 'rediss://user:pass-word@host', REDIS_TLS: 'false' }, ['REDIS_TLS', 'REDIS_URL']],
     [{ REDIS_HOST: 'redis://user:pass-word@host' }, ['REDIS_HOST', 'REDIS_URL']],
-    [{ REDIS_HOST: 'host:6379' }, ['REDIS_HOST', 'host:6379']],
+    [{ REDIS_HOST: 'host:6379' }, ['REDIS_HOST', 'port']],
     [{ REDIS_PORT: '6379a' }, ['REDIS_PORT', '6379a']],
     [{ REDIS_PORT: '65536' }, ['REDIS_PORT', '65536']],
     [{ REDIS_DB: '-1' }, ['REDIS_DB', '-1']],

@@ -263,9 +263,9 @@ describe('variables as people write them', { tags: ['fast'] }, () => {
   });
 
   test('a named connection never uses DATABASE_URL', () => {
-    const { options, warnings } = connectionOf({ QUEUE_B_CONNECTION: 'sql', DATABASE_URL }, 'b', {
-      hasMikroOrm: false,
-    });
+    const variables = { QUEUE_B_CONNECTION: 'sql', DATABASE_URL };
+    expect(() => connectionOf(variables, 'b', { hasMikroOrm: false })).toThrow(mentions('DB_B_URL'));
+    const { options, warnings } = connectionOf(variables, 'b', { hasMikroOrm: false, isCli: true });
     expect(options).toEqual({ contextName: 'b' });
     expect(warnings).toEqual([expect.stringMatching(mentions('DB_B_URL'))]);
   });

@@ -18,7 +18,9 @@ export const REDIS_OPTIONS = {
     summary: 'A URL such as `redis://user:password@host:6379/0`.',
   },
   host: {
-    schema: must('a hostname or an IP address without a port', v.pipe(v.string(), v.check(isHost))),
+    schema: must('a hostname or an IP address without a port', v.pipe(v.string(), v.check(isHost)), {
+      secret: true,
+    }),
     variable: 'REDIS_<NAME>_HOST',
     summary: 'The hostname or IP address.',
     defaultText: 'localhost',

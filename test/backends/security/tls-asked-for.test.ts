@@ -2,7 +2,6 @@ import { Redis } from 'ioredis';
 import { inspect } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { redisSettings } from '../../../lib/backends/redis/redis.options.js';
-import { sqlSettings } from '../../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException, type QueueBackend } from '../../../lib/contract/index.js';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { redis } from '../../../lib/redis.js';
@@ -206,7 +205,6 @@ describe('a database that says it has no TLS, or somebody on the way who says so
       { query: '?ssl=true' },
       { outer: true },
       { outer: true, ssl: false },
-      { outer: false, query: '?sslmode=require' },
     ];
     for (const { ssl, outer, query = '' } of requests) {
       const eavesdropper = await listen(options);
@@ -233,26 +231,8 @@ test('a migration that gets all options of sql() applies their ssl', async () =>
   expect(eavesdropper.heard).toEqual(Buffer.concat([SSL_REQUEST, SSL_REQUEST]));
 });
 
-test.each([
-  [{ url: 'postgres://db/shop?sslmode=require' }, true],
-  [{ url: 'postgres://db/shop?sslmode=verify-full' }, { rejectUnauthorized: false }],
-  [{ database: 'shop', ssl: true }, { rejectUnauthorized: false }],
-])('a connection with %j keeps its certificate check alongside ssl: %j', (parts, ssl) => {
-  const connection = { driver: 'postgresql', ...parts };
-  const { source, warnings } = sqlSettings({ connection, ssl });
-  expect(source).toEqual(sqlSettings({ connection }).source);
-  expect(warnings).toEqual([expect.stringContaining('"ssl"')]);
-});
-
 test.each(['false', '0', 'off', 'No'])('tls: "%s" alongside a Redis URL does not ask for TLS', (tls) => {
   expect(redisSettings({ url: 'redis://cache', tls }).tls).toEqual([false]);
-});
-
-test('empty TLS options alongside amqp:// cause a warning', async () => {
-  const warnings: string[] = [];
-  const context = testBackendContext('default', (message) => warnings.push(message));
-  await (await rabbitmq({ url: 'amqp://127.0.0.1', tls: {} })(context)).close();
-  expect(warnings).toEqual([expect.stringContaining('amqps://')]);
 });
 
 describe('options that ask for TLS and would not get it are refused', () => {

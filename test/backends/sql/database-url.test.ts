@@ -234,6 +234,7 @@ describe('a password or an ssl option that has no effect', () => {
     [{ connection: viaUrl('require'), ssl: true }, 'ssl'],
     [{ connection: viaUrl('verify-full'), ssl: UNVERIFIED }, 'ssl'],
     [{ connection: { ...viaUrl('require'), ssl: { ca: 'a' } }, ssl: { ca: 'b' } }, 'ssl'],
+    [{ connection: { driver: 'mysql', database: 'd', ssl: true }, ssl: UNVERIFIED }, 'ssl'],
     [{ pool, ssl: true }, 'ssl'],
     [{ url: 'sqlite:queue.db', ssl: true }, 'ssl'],
     [{ ssl: true }, 'ssl'],
