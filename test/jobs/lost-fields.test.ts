@@ -3,8 +3,9 @@ import { Logger } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent } from '../../lib/event-emitter.js';
-import { defineJob, Job, provideJobs, provideSchedules, sync } from '../../lib/index.js';
-import { boot } from '../module/support/boot.js';
+import { defineJob, Job, JobHandler, provideJobs, provideSchedules, sync } from '../../lib/index.js';
+import { runJob } from '../../lib/testing.js';
+import { boot, provider } from '../module/support/boot.js';
 import { mentions } from '../support/mentions.js';
 
 function jobWith(compute: (id: number) => unknown) {
@@ -134,6 +135,15 @@ describe('a field that is not an argument', () => {
       () => boot(provideSchedules({ name: 'nightly', cron: '0 3 * * *', job: () => new Charge(1) })),
     ])
       await expect(push()).rejects.toMatchObject(rejection('extra'));
+  });
+
+  it('is rejected in the child of a job with steps', async () => {
+    const Charge = jobWith(() => randomUUID());
+    const Order = defineJob('order', { steps: true });
+    const handler = provider(JobHandler(Order), (_, { steps }) => steps.job('charge', new Charge(1)));
+    const { app } = await boot([handler]);
+
+    expect((await runJob(app, new Order())).error).toMatchObject(rejection('extra'));
   });
 
   it('is rejected in the event of a queued listener', async () => {

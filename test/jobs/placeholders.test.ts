@@ -29,6 +29,7 @@ describe.each(['[encrypted]', '[redacted]'])('the placeholder %s', (text) => {
     const rejection = { code: 'UNSERIALIZABLE_JOB', message: expect.stringContaining(text) };
 
     await expect(queue.push(job)).rejects.toMatchObject(rejection);
+    await expect(queue.push(job)).rejects.not.toThrow('@Arg(');
     await expect(queue.chain([new Hook('real'), job])).rejects.toMatchObject(rejection);
   });
 

@@ -88,27 +88,28 @@ function assertNoPlaceholder(secrets: unknown): void {
 function pushError(settings: ArgumentSettings, error: unknown, value: unknown): Error {
   const { job, property, sensitive, codec, advice } = settings;
   const start = `Job ${job}: argument "${property}" is not serializable`;
-  if (sensitive && !(error instanceof CodecFailure || Object(error).cause instanceof CodecFailure)) {
+  // The plan of one of an event's arguments has already described the problem.
+  const isDescribed = error instanceof UnserializableJobException;
+  const revealsNothing = (isDescribed ? error.cause : error) instanceof CodecFailure;
+  if (sensitive && !revealsNothing) {
     const hidden =
       'The details are hidden because it is sensitive. Check that the value has the declared type.';
     return new UnserializableJobException(`${start}. ${hidden} ${advice ?? ARG_ADVICE}`);
   }
-  // The plan of one of an event's arguments has already described the problem.
-  if (error instanceof UnserializableJobException) return error;
+  if (isDescribed) return error;
   // Any other error comes from a proxy or a getter, and its message may contain data.
   const invalid =
     error instanceof InvalidValue ? error : new InvalidValue('an object that throws when it is read');
   const listed = codec === plainCodec ? [] : codec.classes;
-  const line = listed === undefined || advice !== undefined ? null : suggestArg(value, listed);
+  const line =
+    listed === undefined || advice !== undefined || revealsNothing ? null : suggestArg(value, listed);
   const fix =
     line === null
       ? (invalid.advice ?? advice ?? ARG_ADVICE)
       : `Declare the constructor parameter as "${line} readonly ${property}", or pass plain data, such as an id.`;
-  // The cause tells the plan of a sensitive event that it may pass this error on.
-  const options = error instanceof CodecFailure ? { cause: error } : undefined;
   return new UnserializableJobException(
     `${start}: ${property}${invalid.path} is ${invalid.problem}. ${fix}`,
-    options,
+    revealsNothing ? { cause: error } : undefined,
   );
 }
 
