@@ -5,7 +5,7 @@ import {
 } from '../../contract/index.js';
 import { type Codec, plainCodec } from './built-in-codecs.js';
 import { CodecFailure } from './custom-codecs.js';
-import { fieldValues, hasPlaceholder } from './redact.js';
+import { assertNoPlaceholder, fieldValues } from './placeholders.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { suggestArg } from './tagged-codec.js';
 import { InvalidValue } from './wire-value.js';
@@ -32,6 +32,15 @@ export interface ArgumentPlan {
   encode(value: unknown, budget: SizeBudget, undefinedArgs: string[]): WireValue | undefined;
   /** Throws `JobReconstructionException`. */
   decode(value: WireValue | undefined, undefinedArgs: readonly string[]): unknown;
+}
+
+/** A job class or an event class, whose instances are stored as their constructor's arguments. */
+export interface SerializableClass<Instance = object> {
+  readonly name: string;
+  // oxlint-disable-next-line typescript/no-explicit-any -- the plans check the arguments
+  readonly target: new (...args: any[]) => Instance;
+  readonly args: readonly ArgumentPlan[];
+  readonly privateGetters?: readonly string[];
 }
 
 interface ArgumentSettings extends Omit<ArgumentPlan, 'encode' | 'decode'> {
@@ -74,15 +83,6 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
       }
     },
   };
-}
-
-/** A job would sign a request with the text of the placeholder, or send it as a password. */
-function assertNoPlaceholder(secrets: unknown): void {
-  if (!hasPlaceholder(secrets)) return;
-  throw new CodecFailure(
-    'sensitive, and holds the placeholder "[encrypted]" or "[redacted]" instead of its value',
-    'Pass the real value. To read it from a stored job, the connection needs the key that encrypted that job.',
-  );
 }
 
 function pushError(settings: ArgumentSettings, error: unknown, value: unknown): Error {

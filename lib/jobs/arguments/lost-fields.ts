@@ -3,8 +3,7 @@
 import { UnserializableJobException } from '../../contract/index.js';
 import { findAtAnyTime } from '../../internal/past-clock.js';
 import { classChain, sourceOf } from '../constructor/syntax.js';
-import type { ArgumentPlan } from './argument-plan.js';
-import type { SerializableClass } from './serialize.js';
+import type { ArgumentPlan, SerializableClass } from './argument-plan.js';
 
 export const LOST_FIELD_ADVICE =
   'Make it a constructor parameter, which may have a default such as randomUUID() or new Date(). If only the handler ' +

@@ -2,6 +2,7 @@ import { ENCRYPTED, MAX_BODY_BYTES, type WireObject, type WireValue } from '../.
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { bufferCodec } from './built-in-codecs.js';
+import { fieldValues } from './placeholders.js';
 import { commonPart, partsOf, REDACTED, secretParts } from './schema-output.js';
 import { SizeBudget } from './size-budget.js';
 import { BUFFER_TAG, TAG } from './tagged-codec.js';
@@ -61,20 +62,6 @@ export function redactFields(value: unknown, fields: readonly string[]): unknown
   const show = (key: string, field: unknown): unknown =>
     fields.includes(key) ? hidden(field) : TAG.test(key) ? redactFields(field, fields) : field;
   return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, show(key, field)]));
-}
-
-/** Whether stored data contains what a display shows in place of a secret. A longer string may quote it on purpose. */
-export function hasPlaceholder(value: unknown): boolean {
-  if (typeof value !== 'object' || value === null) return value === ENCRYPTED || value === REDACTED;
-  return Object.values(value).some(hasPlaceholder);
-}
-
-/** Returns the values that `redactFields()` hides. */
-export function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
-  if (!isWireObject(value)) return [value];
-  return Object.keys(value)
-    .filter((key) => fields.includes(key) || TAG.test(key))
-    .map((key) => (fields.includes(key) ? value[key] : fieldValues(value[key], fields)));
 }
 
 /**

@@ -7,19 +7,10 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
-import type { ArgumentPlan } from './argument-plan.js';
+import type { ArgumentPlan, SerializableClass } from './argument-plan.js';
 import { errorName } from './custom-codecs.js';
 import { rememberDecoded } from './redact.js';
 import { BudgetExceeded, SizeBudget } from './size-budget.js';
-
-/** A job class or an event class, whose instances are stored as their constructor's arguments. */
-export interface SerializableClass<Instance = object> {
-  readonly name: string;
-  // oxlint-disable-next-line typescript/no-explicit-any -- the plans check the arguments
-  readonly target: new (...args: any[]) => Instance;
-  readonly args: readonly ArgumentPlan[];
-  readonly privateGetters?: readonly string[];
-}
 
 /**
  * Reads a job's constructor arguments from its properties and encodes them. The jobs of a chain share one `budget`.

@@ -1,0 +1,28 @@
+import { ENCRYPTED, type WireValue } from '../../contract/index.js';
+import { CodecFailure } from './custom-codecs.js';
+import { REDACTED } from './schema-output.js';
+import { TAG } from './tagged-codec.js';
+import { isWireObject } from './wire-value.js';
+
+/** Returns the values for which `redactFields()` shows a placeholder. */
+export function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
+  if (!isWireObject(value)) return [value];
+  return Object.keys(value)
+    .filter((key) => fields.includes(key) || TAG.test(key))
+    .map((key) => (fields.includes(key) ? value[key] : fieldValues(value[key], fields)));
+}
+
+/** Throws if a secret was copied from a display. A job would sign a request with the placeholder, or send it as a password. */
+export function assertNoPlaceholder(secrets: unknown): void {
+  if (!hasPlaceholder(secrets)) return;
+  throw new CodecFailure(
+    `sensitive, and holds the placeholder "${ENCRYPTED}" or "${REDACTED}" instead of its value`,
+    'Pass the real value. To read it from a stored job, the connection needs the key that encrypted that job.',
+  );
+}
+
+/** A longer string may quote a placeholder on purpose. */
+function hasPlaceholder(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return value === ENCRYPTED || value === REDACTED;
+  return Object.values(value).some(hasPlaceholder);
+}
