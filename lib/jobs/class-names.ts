@@ -15,14 +15,15 @@ const GENERATED_NAMES = [
 ];
 
 /** It has the form in which tsc emits a decorated class. A bundler that renames those classes renames this one too. */
-const Probe = class Probe {};
-const isBuildRenaming = Probe.name !== 'Probe';
+const NameProbe = class NameProbe {};
 
 /** esbuild appends a number, and a minifier needs three letters in a large bundle. But people choose such names too. */
 const AMBIGUOUS_NAME = /\d$|^.{1,3}$/;
 
 /** Whether a build tool has made up a class name. */
 export function isGeneratedName(name: string): boolean {
+  // Outside a function, our own build would inline the class, which changes its form.
+  const isBuildRenaming = NameProbe.name !== 'NameProbe';
   return GENERATED_NAMES.some((form) => form.test(name)) || (isBuildRenaming && AMBIGUOUS_NAME.test(name));
 }
 
