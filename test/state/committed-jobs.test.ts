@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { type BackendFactory, connectQueue, defineJob, OutcomeUnknown } from '../../lib/index.js';
+import { type BackendFactory, connectQueue, defineJob, Job, OutcomeUnknown } from '../../lib/index.js';
 import { redis } from '../../lib/redis.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { deferred, waitFor } from '../support/eventually.js';
@@ -15,7 +15,8 @@ import { administer, createDatabase, connectionTo, describeOnEachServer } from '
 import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 
 class Work extends defineJob<{ push: number }, number>('work', { track: true, maxAttempts: 5 }) {}
-class Stepped extends defineJob<{ push: number }, number>('stepped', { steps: true }) {}
+class Stepped extends Work {}
+Job({ name: 'stepped', args: ['data'], track: true, maxAttempts: 5, steps: true })(Stepped);
 
 type Client = Awaited<ReturnType<typeof connectQueue>>;
 type Address = { readonly host: string; readonly port: number };

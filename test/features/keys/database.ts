@@ -8,12 +8,8 @@ import { openBackend, openOrm, temporaryFile } from '../../support/sql/files.js'
 import { connectionTo, describeOnEachServer, newDatabase, openServerOrm } from '../../support/sql/servers.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
-export class Workflow {
-  constructor(readonly label: string) {}
-
-  handle(): void {}
-}
-Job({ args: ['label'], steps: true })(Workflow);
+export class Workflow extends LabelledJob {}
+Job({ args: ['label', 'secret'], backoff: 0, steps: true })(Workflow);
 
 export const LIMITS = { ordered: { perGroup: { concurrency: 1, ordered: true } } };
 
