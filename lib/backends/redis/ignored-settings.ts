@@ -5,7 +5,7 @@ import { QueueConfigurationException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
 import { coversPrefix } from '../../internal/prefix.js';
 import { DEFAULT_PREFIX } from './default-prefix.js';
-import type { RedisSource } from './redis.options.js';
+import type { RedisSource } from './source.js';
 import { asksForTls } from './tls.js';
 
 const DEFAULTS = { host: 'localhost', port: 6379, username: 'default', password: '', db: 0, tls: false };

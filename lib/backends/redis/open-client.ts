@@ -4,7 +4,7 @@ import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs } from '../../internal/time.js';
 import { connectNow, type Credentials, renewLogins } from './credentials.js';
-import type { RedisSource } from './redis.options.js';
+import type { RedisSource } from './source.js';
 import { isFromReplica, replyCodeOf } from './server-errors.js';
 import type { IoRedis, Sockets } from './sockets.js';
 

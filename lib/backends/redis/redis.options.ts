@@ -22,11 +22,12 @@ import {
 } from '../../internal/options.js';
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { HOST } from '../../internal/server-url.js';
-import { type Credentials, credentialsFrom, type Login } from './credentials.js';
+import { credentialsFrom, type Login } from './credentials.js';
 import { assertInEffect, assertKeyPrefix, SERVER_KEYS, type ServerKey } from './ignored-settings.js';
 import { DEFAULT_PREFIX } from './default-prefix.js';
 import { localhostWarnings } from './missing-server.js';
 import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
+import type { RedisSource, Server } from './source.js';
 import { asksForTls, checkTls, clusterWithTls, serverWithTls } from './tls.js';
 
 /** Options of ioredis whose passwords may be functions. */
@@ -95,14 +96,6 @@ export interface RedisOptions extends FeatureOptions {
    */
   readonly allowEviction?: boolean;
 }
-
-/** `credentials` is set if they can change. */
-export type RedisSource = Server & { readonly credentials?: Credentials | undefined };
-
-type Server =
-  | { readonly kind: 'server'; readonly url: string | undefined; readonly options: ClientOptions }
-  | { readonly kind: 'cluster'; readonly nodes: readonly ClusterNode[]; readonly options: ClusterOptions }
-  | { readonly kind: 'client'; readonly client: Redis | Cluster };
 
 /** What the BullMQ classes take from the options of ioredis, which `redis()` ignores. */
 export interface Impatience {

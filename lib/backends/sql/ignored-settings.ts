@@ -2,8 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { modeOf, type Tls } from './database-url.js';
-import { driverSettingsOf } from './location.js';
-import type { SqlSource } from './sql.options.js';
+import { driverSettingsOf, type SqlSource } from './source.js';
 
 export function assertInEffect(
   owner: string,

@@ -4,25 +4,17 @@ import { type FoundTables, hostWithPort, type Location } from '../../contract/in
 import { within } from '../../internal/deadline.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first } from './dialects/statement.js';
-import { isPgPool, mysqlPoolOf } from './executor/connectors.js';
-import { clientLibraryOf, hasMethod } from './executor/mikro-orm.js';
+import { isPgPool } from './executor/connectors.js';
+import { clientLibraryOf } from './executor/mikro-orm.js';
 import type { SqlSession } from './executor/sql-executor.js';
+import { type DriverSettings, driverSettingsOf, type SqlSource } from './source.js';
 import type { SqlClient } from './sql-client.js';
-import type { SqlSettings, SqlSource } from './sql.options.js';
+import type { SqlSettings } from './sql.options.js';
 
 /** A command that meets a silent server must not wait for its whole timeout twice. */
 const SCHEMA_WAIT_MS = 3_000;
 /** Every version of the tables has this one, and its name is rare in an application. */
 const MARKER_TABLE = 'paused_queues';
-
-interface DriverSettings {
-  readonly host?: unknown;
-  readonly port?: unknown;
-  readonly socketPath?: unknown;
-  readonly database?: unknown;
-  readonly password?: unknown;
-  readonly ssl?: boolean | object | undefined;
-}
 
 /** Asks the server for the schema, because a URL parameter or the user's search path may decide it. */
 export async function sqlLocation(client: SqlClient, { source, tables }: SqlSettings): Promise<Location> {
@@ -80,20 +72,6 @@ function serverOfOrm(source: SqlSource & { kind: 'orm' }): Location {
   const settings = driverSettingsOf(source);
   if (library === null || settings === undefined) return { server: 'MikroORM' };
   return library === 'pg' ? postgresql(settings) : mysql(settings);
-}
-
-/** Returns the settings of the application's own pool or MikroORM, if they can be read. */
-export function driverSettingsOf(source: SqlSource): DriverSettings | undefined {
-  if (source.kind === 'orm') {
-    const connection = source.orm.em.getConnection();
-    return hasMethod(connection, 'getConnectionOptions')
-      ? (connection.getConnectionOptions() as DriverSettings)
-      : undefined;
-  }
-  if (source.kind !== 'pool') return undefined;
-  // A client of pg parses the pool's connection string, and does not connect by itself.
-  if (isPgPool(source.pool)) return new source.pool.Client(source.pool.options) as DriverSettings;
-  return mysqlPoolOf(source.pool)?.config.connectionConfig;
 }
 
 function postgresql({ host, port, database }: DriverSettings): Location {

@@ -32,6 +32,7 @@ import {
 import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import { assertInEffect } from './ignored-settings.js';
+import type { SqlSource } from './source.js';
 import { identifier, TABLE_PREFIX } from './tables.js';
 
 /**
@@ -218,14 +219,6 @@ export const SQL_OPTIONS = backendOptions({
 } satisfies OwnEntriesOf<SqlOptions>);
 
 type Parsed = v.InferOutput<typeof SQL_OPTIONS>;
-
-/** Where the database is. */
-export type SqlSource =
-  | { readonly kind: 'context'; readonly contextName: string | undefined }
-  | { readonly kind: 'orm'; readonly orm: MikroOrmLike }
-  | { readonly kind: 'pool'; readonly pool: SqlPoolLike }
-  | { readonly kind: 'file'; readonly file: string }
-  | { readonly kind: 'server'; readonly server: Server };
 
 export type SqlSettings = ReturnType<typeof sqlSettings>;
 

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import pg from 'pg';
+import { Pool } from 'pg';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { sqlSettings } from '../../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
@@ -221,7 +221,7 @@ describe('PGSSLMODE=verify-full', () => {
 describe('a password or an ssl option that has no effect', () => {
   const url = 'postgres://u:secret@h/d';
   const viaUrl = (mode: string) => ({ driver: 'postgresql', url: `${url}?sslmode=${mode}` }) as const;
-  const pool = new pg.Pool({ connectionString: url });
+  const pool = new Pool({ connectionString: url });
 
   it.each<[SqlOptions, string]>([
     [{ url, password: 'other secret' }, 'password'],
@@ -248,7 +248,7 @@ describe('a password or an ssl option that has no effect', () => {
     { url, password: 'secret' },
     { url, password: '' },
     { pool, password: 'secret', ssl: false },
-    { pool: new pg.Pool({ ssl: { ca: 'a' } }), ssl: true },
+    { pool: new Pool({ ssl: { ca: 'a' } }), ssl: true },
     { url: `${url}?sslmode=disable`, ssl: false },
     { connection: viaUrl('require'), ssl: UNVERIFIED },
     { connection: viaUrl('verify-full'), ssl: true },
