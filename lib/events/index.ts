@@ -8,7 +8,7 @@ import type {
 export type JobEventFields = Pick<JobEvent, keyof JobEvent>;
 
 /** The application data of an event. It is read only when a listener asks for it. */
-export type JobEventData = Pick<JobSucceeded, 'args' | 'result'>;
+export type JobEventData = Partial<Pick<JobSucceeded, 'args' | 'result'>>;
 
 /** The base class of all events about a delivery. */
 export abstract class JobEvent {
@@ -50,7 +50,7 @@ export class JobSucceeded extends JobEvent {
   constructor(
     fields: JobEventFields,
     readonly durationMs: number,
-    data: JobEventData = { args: {}, result: undefined },
+    data: JobEventData = {},
   ) {
     super(fields);
     this.#data = data;
@@ -58,7 +58,7 @@ export class JobSucceeded extends JobEvent {
 
   /** The job's arguments, with the sensitive ones redacted. A logged or copied event leaves them out. */
   get args(): Readonly<Record<string, unknown>> {
-    return this.#data.args;
+    return this.#data.args ?? {};
   }
 
   /** What `handle()` returned. It is not redacted. A logged or copied event leaves it out. */
@@ -80,7 +80,7 @@ export class JobReleased extends JobEvent {
     readonly error: unknown,
     readonly delaySeconds: number,
     readonly durationMs: number,
-    data: Pick<JobEventData, 'args'> = { args: {} },
+    data: Pick<JobEventData, 'args'> = {},
   ) {
     super(fields);
     this.#data = data;
@@ -88,7 +88,7 @@ export class JobReleased extends JobEvent {
 
   /** The job's arguments, with the sensitive ones redacted. A logged or copied event leaves them out. */
   get args(): Readonly<Record<string, unknown>> {
-    return this.#data.args;
+    return this.#data.args ?? {};
   }
 }
 

@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
 import { isPromised } from './manual.js';
+import { UPGRADE_STEPS } from './upgrade-steps.js';
 import { current, previousRelease, type Version } from './versions.js';
 
 /** Lists what the manual shows and the current declarations lack, and the inputs that have become required. */
@@ -18,7 +19,8 @@ export function brokenTypes(): string[] {
   const broken = [...before!]
     .filter(([path]) => isPromised(path.split(' ')[1]!))
     .flatMap(([path, symbol]) => comparison.exports(symbol, now!.get(path), path));
-  return [...new Set(broken)];
+  const narrowed = UPGRADE_STEPS.flatMap(({ narrows = [] }) => narrows);
+  return [...new Set(broken)].filter((line) => !narrowed.some((text) => line.endsWith(` ${text}`)));
 }
 
 function writeImports({ folder, entryPoints }: Version): string {
@@ -99,11 +101,15 @@ class Comparison {
     });
   }
 
-  /** Each member of a released union needs a counterpart, and the union may grow. An optional property is a union with `undefined`. */
+  /**
+   * Each member of a released union needs a counterpart, and the union may grow. An optional property is a union with `undefined`,
+   * which an output may lose.
+   */
   #types(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] {
     const [members, candidates] = [membersOf(this.#bound(before)), membersOf(this.#bound(now))];
     return members.flatMap((member) => {
       if (member.isStringLiteral() && !isPromised(member.value)) return [];
+      if (!isInput && member.flags & ts.TypeFlags.Undefined) return [];
       let closest: string[] | undefined;
       for (const candidate of candidates) {
         const broken = this.#member(member, candidate, path, isInput);

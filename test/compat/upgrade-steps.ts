@@ -6,6 +6,8 @@ interface UpgradeStep {
   readonly step: string;
   /** Names that the manual shows and that are gone: exports, members, commands, flags, variables, codes or log events. */
   readonly removes?: readonly string[];
+  /** Inputs that accept less, in the words of broken-types.ts. */
+  readonly narrows?: readonly string[];
   /** Takes the step in a file of the release. The checks fail if `from` is not in that file. */
   readonly edits?: readonly { readonly file: string; readonly from: string; readonly to: string }[];
 }
@@ -13,6 +15,14 @@ interface UpgradeStep {
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
   { step: 'Migrate SQL tables that still have version 1 or 2.' },
   { step: 'Remove the type argument of RedisOptions<PasswordFunction> and SqlOptions<PasswordFunction>.' },
+  {
+    step: 'Pass the prefix of the migrations as { tablePrefix }.',
+    narrows: [
+      'kinetisQueueSql(prefixOrOptions) no longer allows string',
+      'kinetisQueueMigrations(prefixOrOptions) no longer allows string',
+    ],
+  },
+  { step: 'Give FlowProducer typed options.', narrows: ['FlowProducer(opts) no longer allows unknown'] },
   {
     step: 'Give unrelated job classes of one queue different unique keys and debounce keys, or a common parent job.',
   },
