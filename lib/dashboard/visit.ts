@@ -121,9 +121,7 @@ export class Visit {
       return false;
     };
     const key = JSON.stringify([action, site.name, queue]);
-    const decision = this.#decisions.get(key) ?? decide().catch(deny);
-    this.#decisions.set(key, decision);
-    return decision;
+    return this.#decisions.getOrInsertComputed(key, () => decide().catch(deny));
   }
 
   async assertMay(action: DashboardAction, site: Site, queue: string | null): Promise<void> {

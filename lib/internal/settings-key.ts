@@ -45,6 +45,5 @@ function isPlain(object: object): boolean {
 }
 
 function referenceTo(object: object): string {
-  if (!serials.has(object)) serials.set(object, (lastSerial += 1));
-  return `reference ${serials.get(object)}`;
+  return `reference ${serials.getOrInsertComputed(object, () => (lastSerial += 1))}`;
 }

@@ -100,16 +100,12 @@ export class OpenTransaction {
 
   /** Whether the transaction is on this database. The database is asked once. */
   isOn(database: JoiningBackend): Promise<boolean> {
-    const { results } = this.#pushes;
-    const result = results.get(database) ?? this.#check(database);
-    results.set(database, result);
-    return result;
+    return this.#pushes.results.getOrInsertComputed(database, () => this.#check(database));
   }
 
   async #check(database: JoiningBackend): Promise<boolean> {
     const { origin, value } = this.handle;
-    const last = lastResults.get(origin) ?? new WeakMap<JoiningBackend, boolean>();
-    lastResults.set(origin, last);
+    const last = lastResults.getOrInsertComputed(origin, () => new WeakMap());
     try {
       const isOn = (await database.canJoin?.(value, last.get(database) === true)) === true;
       last.set(database, isOn);

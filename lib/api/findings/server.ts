@@ -41,10 +41,9 @@ const inFlight = new WeakMap<QueueConnection, Promise<CheckedServer[]>>();
 
 /** Never rejects. Concurrent callers share one probe. `queue` is for a server on which every request needs one. */
 export function checkServers(connection: QueueConnection, queue?: string): Promise<CheckedServer[]> {
-  const checking =
-    inFlight.get(connection) ?? probeAll(connection, queue).finally(() => inFlight.delete(connection));
-  inFlight.set(connection, checking);
-  return checking;
+  return inFlight.getOrInsertComputed(connection, () =>
+    probeAll(connection, queue).finally(() => inFlight.delete(connection)),
+  );
 }
 
 /** Whether a server's finding means that workers cannot fetch jobs, ack them or report. */

@@ -40,8 +40,8 @@ export async function stalledAmong(
     const { id, queue, state } = job;
     if (state !== 'running') return [];
     if (await isStalled(connection, job, fleet)) return [id];
-    if (!unreported.has(queue)) unreported.set(queue, unreportedIn(connection, queue, fleet));
-    return (await unreported.get(queue))?.some((each) => each.id === id) ? [id] : [];
+    const found = await unreported.getOrInsertComputed(queue, () => unreportedIn(connection, queue, fleet));
+    return found.some((each) => each.id === id) ? [id] : [];
   });
   return (await Promise.all(ids)).flat();
 }

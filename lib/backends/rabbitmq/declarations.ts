@@ -153,12 +153,7 @@ export class Declarations {
   }
 
   #shared(key: string, declare: () => Promise<DeclaredAt>): Promise<DeclaredAt> {
-    let declared = this.#inFlight.get(key);
-    if (declared === undefined) {
-      declared = declare().finally(() => this.#inFlight.delete(key));
-      this.#inFlight.set(key, declared);
-    }
-    return declared;
+    return this.#inFlight.getOrInsertComputed(key, () => declare().finally(() => this.#inFlight.delete(key)));
   }
 }
 

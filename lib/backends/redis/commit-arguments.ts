@@ -13,7 +13,7 @@ import { queueKey } from './keyspace.js';
 import { argumentsOf, headOf, isOnlyTracked } from './member.js';
 import type { RedisReceipt } from './receipt.js';
 import { addWrite, fieldOf, notifiedBy, textOf, timeText } from './state/record-text.js';
-import { byShard, shardOf } from './state/shards.js';
+import { shardOf } from './state/shards.js';
 
 /** A write, or a check if it has no `put`. */
 type WriteOrCheck = StateCheck & Partial<StateWrite>;
@@ -99,7 +99,7 @@ function beginCommit(args: Argument[], writes: readonly StateWrite[]): () => voi
 }
 
 function addNewRecords(args: Argument[], records: readonly WriteOrCheck[]): void {
-  for (const [shard, ofShard] of byShard(records, ({ name }) => shardOf(name))) {
+  for (const [shard, ofShard] of Map.groupBy(records, ({ name }) => shardOf(name))) {
     for (let from = 0; from < ofShard.length; from += RECORDS_PER_LIST) {
       const list = ofShard.slice(from, from + RECORDS_PER_LIST);
       args.push(shard + 1, list.length);

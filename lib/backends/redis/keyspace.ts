@@ -94,12 +94,9 @@ export class Keyspace {
     while (due.length > 0) {
       const some = due.splice(0, MAX_QUEUES);
       const names = some.join(' ');
-      if (!this.#registering.has(names))
-        this.#registering.set(
-          names,
-          this.#addToRegistry(some).finally(() => this.#registering.delete(names)),
-        );
-      await this.#registering.get(names);
+      await this.#registering.getOrInsertComputed(names, () =>
+        this.#addToRegistry(some).finally(() => this.#registering.delete(names)),
+      );
     }
   }
 

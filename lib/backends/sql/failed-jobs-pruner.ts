@@ -139,8 +139,7 @@ export class FailedJobsPruner {
   /** Returns whether to count now. A count that is skipped is owed by the worker that has seen the queue's newest failure. */
   #takesCount(queue: string, failures: number, lastSeq: number, maxCount: number): boolean {
     const skippedSeq = this.#takeUncounted(queue);
-    const pace = this.#paces.get(queue) ?? new EveryNth();
-    this.#paces.set(queue, pace);
+    const pace = this.#paces.getOrInsert(queue, new EveryNth());
     if (pace.selects(failures, maxCount * SLACK)) return true;
     if (failures === 0) return skippedSeq !== undefined && lastSeq <= skippedSeq;
     const quietMs = Math.min(maxCount * QUIET_MS_PER_JOB, LONGEST_TIMER_MS);

@@ -86,6 +86,6 @@ function insertInto(dialect: SqlDialect, table: Table, columns: string): string 
 
 export function listPermissions(permissions: readonly Permission[], prefix: string): string {
   const byTable = new Map<string, string[]>();
-  for (const [action, table] of permissions) byTable.set(table, [...(byTable.get(table) ?? []), action]);
+  for (const [action, table] of permissions) byTable.getOrInsert(table, []).push(action);
   return [...byTable].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
 }

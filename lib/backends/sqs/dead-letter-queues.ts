@@ -85,9 +85,9 @@ export class DeadLetterQueues {
   }
 
   #sharedLookUp(queue: string): Promise<Target | Error> {
-    const lookup = this.#lookups.get(queue) ?? this.#lookUp(queue).finally(() => this.#lookups.delete(queue));
-    this.#lookups.set(queue, lookup);
-    return lookup;
+    return this.#lookups.getOrInsertComputed(queue, () =>
+      this.#lookUp(queue).finally(() => this.#lookups.delete(queue)),
+    );
   }
 
   async #lookUp(queue: string): Promise<Target | Error> {

@@ -152,9 +152,9 @@ export class Redrive {
       return source !== null && this.#queues.ownQueue(source) === queue ? queue : null;
     }
     if (!isJob(message)) return null;
-    if (!this.#soleSources.has(target.sqsName))
-      this.#soleSources.set(target.sqsName, this.#soleSourceOf(target));
-    const source = await this.#soleSources.get(target.sqsName);
+    const source = await this.#soleSources.getOrInsertComputed(target.sqsName, () =>
+      this.#soleSourceOf(target),
+    );
     if (source) return this.#queues.ownQueue(source);
     this.#withoutSource += 1;
     return null;

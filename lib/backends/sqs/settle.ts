@@ -68,9 +68,7 @@ export class Settler {
     const { queue } = change.receipt;
     const outcome = this.#changes.of(queue).add(change);
     if (change.seconds > 0) return outcome;
-    const requeues = this.#requeues.get(queue) ?? new InFlight();
-    this.#requeues.set(queue, requeues);
-    return requeues.track(outcome);
+    return this.#requeues.getOrInsertComputed(queue, () => new InFlight()).track(outcome);
   }
 
   /** Waits for the changes in flight that make a job visible at once. Lease renewals are left out, as they never end. */

@@ -144,10 +144,9 @@ export class FlowProducer extends QueueBase<Required<FlowProducerListener>> {
   }
 
   #queueOf({ queueName, prefix = this.opts.prefix ?? 'bull' }: Pick<FlowJob, 'queueName' | 'prefix'>): Queue {
-    const key = `${prefix}:${queueName}`;
-    const queue = this.#queues.get(key) ?? new Queue(queueName, { connection: this.opts.connection, prefix });
-    if (!this.#queues.has(key)) this.#queues.set(key, queue.on('error', this.emitAsError));
-    return queue;
+    return this.#queues.getOrInsertComputed(`${prefix}:${queueName}`, () =>
+      new Queue(queueName, { connection: this.opts.connection, prefix }).on('error', this.emitAsError),
+    );
   }
 
   /** Checks the options, and numbers the jobs so that each follows its children. */

@@ -131,9 +131,7 @@ function backendsOf(connection: BackendFactory | QueueConnections): QueueConnect
 function clientsLike(connection: ConnectionOptions): Map<string, SharedClient> {
   const backend = isBackend(connection) ? backendsOf(connection)['default'] : undefined;
   if (backend === undefined || settingsKeyOf(backend) !== undefined) return clientsOfServers;
-  const clients = clientsByBackend.get(identityOf(backend)) ?? new Map<string, SharedClient>();
-  clientsByBackend.set(identityOf(backend), clients);
-  return clients;
+  return clientsByBackend.getOrInsert(identityOf(backend), new Map());
 }
 
 /** The lease is a setting of the backend, so each `lockDuration` needs a client. */
@@ -164,12 +162,11 @@ export function shareBinding(connection: ConnectionOptions, queue: string, lockM
 
 function bindingOn(connection: ConnectionOptions, queue: string, lockMs?: number) {
   const shared = shareClient(connection, lockMs);
-  const binding = shared.bindings.get(queue) ?? {
+  const binding = shared.bindings.getOrInsertComputed(queue, () => ({
     opening: shared.opening.then((client) => new QueueBinding(client, queue, shared.patience)),
     users: 0,
-  };
+  }));
   binding.users += 1;
-  shared.bindings.set(queue, binding);
   return {
     opening: binding.opening,
     release: (): Promise<void> => {

@@ -21,9 +21,7 @@ function mayHaveKeys(backend: RedisBackend, qualifiedName: string): Promise<bool
     const isPossible = backend.redisSettings().isCluster || (await hasKeys(backend, names).catch(() => true));
     return names.map(() => isPossible);
   };
-  const batcher = prechecks.get(backend) ?? new Batcher({ send });
-  prechecks.set(backend, batcher);
-  return batcher.add(qualifiedName);
+  return prechecks.getOrInsertComputed(backend, () => new Batcher({ send })).add(qualifiedName);
 }
 
 /** Returns a warning if BullMQ itself has unfinished jobs or schedulers in a queue, such as `bull:mail`. */

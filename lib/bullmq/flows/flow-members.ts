@@ -97,7 +97,7 @@ export async function leaveTrees(
 function byTree(nativeIds: readonly string[]): Map<string, number[]> {
   const trees = new Map<string, number[]>();
   for (const { id, index } of nativeIds.flatMap((each) => placeOf(each) ?? []))
-    if (trees.get(id)?.push(index) === undefined) trees.set(id, [index]);
+    trees.getOrInsert(id, []).push(index);
   return trees;
 }
 

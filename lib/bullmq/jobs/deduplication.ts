@@ -64,12 +64,8 @@ export function canShareCommit(): (adding: Adding) => boolean {
 
 /** Returns the jobs to send. Of those with one deduplication id the first counts, or the last if it would replace the others. */
 export function withoutTwins(part: readonly Adding[]): Adding[] {
-  const byId = new Map<string, Adding[]>();
   for (const each of part) each.twins = undefined;
-  for (const each of part.filter(ruleOf)) {
-    const id = String(ruleOf(each).id);
-    if (!byId.get(id)?.push(each)) byId.set(id, [each]);
-  }
+  const byId = Map.groupBy(part.filter(ruleOf), (each) => String(ruleOf(each).id));
   for (const twins of byId.values()) {
     const [first, last] = [twins[0], twins.at(-1)] as [Adding, Adding];
     (ruleOf(last).replace && last.form.options.delaySeconds ? last : first).twins = twins;

@@ -259,10 +259,7 @@ export class Retention {
   /** SQL reads all the kept jobs to find the excess, so only some of the finished jobs apply a large count. */
   #isCountDue(state: FinishedStatus, count: number): boolean {
     if (!this.#isSql || (state === 'completed' && count <= EXACT_COUNT)) return true;
-    const key = `${state}:${count}`;
-    const pace = this.#paces.get(key) ?? new EveryNth();
-    this.#paces.set(key, pace);
-    return pace.selects(1, count * SLACK);
+    return this.#paces.getOrInsert(`${state}:${count}`, new EveryNth()).selects(1, count * SLACK);
   }
 
   get #isSql(): boolean {

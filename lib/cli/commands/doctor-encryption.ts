@@ -39,10 +39,7 @@ function describeKeys([first, ...others]: readonly string[]): string {
 /** Another application may share the connection and have other keys, so a difference is shown but is no warning. */
 function ofWorkers(workers: readonly WorkerInfo[]): Finding[] {
   const namesByKeys = new Map<string, string[]>();
-  for (const worker of workers) {
-    const keys = describeKeys(keyIdsOf(worker));
-    namesByKeys.set(keys, [...(namesByKeys.get(keys) ?? []), worker.name]);
-  }
+  for (const worker of workers) namesByKeys.getOrInsert(describeKeys(keyIdsOf(worker)), []).push(worker.name);
   return [...namesByKeys].map(([keys, names]) =>
     ok(
       TOPIC,

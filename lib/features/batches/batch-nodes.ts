@@ -145,8 +145,9 @@ export class NodeReader {
 
   /** Only its queue shows whether a member without a status is running. */
   async #stateInQueue({ id, queue, isChain }: MemberLabel): Promise<BatchNodeState> {
-    if (!this.#reserved.has(queue)) this.#reserved.set(queue, this.#listReserved(queue).catch(ignoreOutage));
-    const reserved = await this.#reserved.get(queue);
+    const reserved = await this.#reserved.getOrInsertComputed(queue, () =>
+      this.#listReserved(queue).catch(ignoreOutage),
+    );
     if (reserved?.ids.has(id)) return 'running';
     return reserved?.isComplete && !isChain ? 'waiting' : 'queued';
   }

@@ -216,9 +216,7 @@ export class Batches implements Feature, BatchHooks {
   }
 
   async #writeJournals(entries: Batch<PendingReport, void>): Promise<void> {
-    const byBatch = new Map<string, Pending<PendingReport, void>[]>();
-    for (const entry of entries)
-      if (byBatch.get(entry.request.id)?.push(entry) === undefined) byBatch.set(entry.request.id, [entry]);
+    const byBatch = Map.groupBy(entries, ({ request }) => request.id);
     const write = async ([id, ofBatch]: [string, Batch<PendingReport, void>]): Promise<void> => {
       try {
         const update = await this.#writeJournal(

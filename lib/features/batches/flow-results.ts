@@ -23,8 +23,7 @@ export async function storeResults(
     const isLarge = JSON.stringify(result).length > MAX_SHARED_CHARACTERS;
     if (isLarge)
       writes.push(records.client.write(records.parts(id, 'result', batch).creationOf(String(index), result)));
-    const page = pages.get(pageOf(index)) ?? {};
-    pages.set(pageOf(index), page);
+    const page = pages.getOrInsert(pageOf(index), {});
     if (!(index in page)) page[index] = isLarge ? null : result;
   }
   assertWritten(await Promise.all(writes));

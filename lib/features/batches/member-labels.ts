@@ -22,9 +22,7 @@ export function labelOf({ queue, body }: JobTemplate): MemberLabel {
 export function labelPages(first: number, labels: readonly MemberLabel[]): Map<string, LabelPage> {
   const pages = new Map<string, LabelPage>();
   for (const [place, { id, job, queue, isChain, name }] of labels.entries()) {
-    const key = String(pageOf(first + place));
-    const page = pages.get(key) ?? [];
-    pages.set(key, page);
+    const page = pages.getOrInsert(String(pageOf(first + place)), []);
     let run = page.at(-1);
     if (run?.job !== job || run.queue !== queue || run.isChain !== isChain)
       page.push((run = { first: first + place, job, queue, isChain, ids: [], names: [] }));

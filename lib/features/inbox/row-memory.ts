@@ -59,9 +59,7 @@ function fitsNow(bytes: number): boolean {
 const estimates = new WeakMap<InboxRow, number>();
 
 function neededBytesOf(row: InboxRow): number {
-  const bytes = estimates.get(row) ?? estimateBytes(row.columns.args ?? '');
-  estimates.set(row, bytes);
-  return bytes;
+  return estimates.getOrInsertComputed(row, ({ columns }) => estimateBytes(columns.args ?? ''));
 }
 
 /** The keys that an open object has so far: a hash of their sequence, and the highest integer among them. */

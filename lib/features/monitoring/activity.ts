@@ -77,14 +77,11 @@ export function mergedActivity(
 }
 
 function joinedByAge(periods: readonly StoredPeriod[], now: number): StoredPeriod[] {
-  const sets = new Map<string, StoredPeriod[]>();
-  for (const period of periods.toSorted((a, b) => a.from - b.from)) {
+  const inOrder = periods.toSorted((a, b) => a.from - b.from);
+  const sets = Map.groupBy(inOrder, (period) => {
     const lengthMs = LENGTHS.find(({ ageMs }) => now - period.to >= ageMs)?.lengthMs ?? SLICE_MS;
-    const key = `${lengthMs}:${Math.floor(period.from / lengthMs)}`;
-    const set = sets.get(key) ?? [];
-    set.push(period);
-    sets.set(key, set);
-  }
+    return `${lengthMs}:${Math.floor(period.from / lengthMs)}`;
+  });
   return [...sets.values()].flatMap((set) => {
     if (set.length === 1) return set;
     return { ...encodeBreakdown(sumOfBreakdowns(set.map(decodeBreakdown))), ...spanOf(set) };

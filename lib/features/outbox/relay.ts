@@ -136,7 +136,7 @@ export class Relay {
     for (const row of rows) {
       const job = this.#jobOf(row);
       if (job === null) settlements.push(this.#unreadable(row));
-      else if (byQueue.get(job.queue)?.push(job) === undefined) byQueue.set(job.queue, [job]);
+      else byQueue.getOrInsert(job.queue, []).push(job);
     }
     await Promise.all(
       [...byQueue].map(async ([queue, jobs]) => {

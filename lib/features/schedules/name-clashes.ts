@@ -28,9 +28,7 @@ export function classClashes(own: Deployment, other: Deployment): NameClash[] {
     const queue = ownQueues.get(name);
     if (!isWatched || queue === undefined || queue === otherQueue) continue;
     const key = `classes:${[queue, otherQueue].sort().join()}`;
-    const clash = byQueues.get(key) ?? { queues: [queue, otherQueue], names: [] };
-    clash.names.push(name);
-    byQueues.set(key, clash);
+    byQueues.getOrInsert(key, { queues: [queue, otherQueue], names: [] }).names.push(name);
   }
   return [...byQueues].map(([key, { queues, names }]) => {
     const [first, ...others] = names.slice(0, MAX_NAMED_JOBS);

@@ -25,7 +25,7 @@ export interface InstanceHost {
 /** Use this instead of `getInstanceByContextId()`, which creates a placeholder when there is no instance. */
 export function hostsByContext(wrapper: ProviderWrapper): WeakMap<ContextId, InstanceHost> | undefined {
   const values: unknown = Reflect.get(wrapper, 'values');
-  return values instanceof WeakMap ? values : undefined;
+  return values instanceof WeakMap ? (values as WeakMap<ContextId, InstanceHost>) : undefined;
 }
 
 /**
@@ -155,16 +155,14 @@ export class ProviderIndex {
 
   /** A dependant ranks above its dependency, because it reaches itself and everything that the dependency reaches. */
   rank(wrapper: ProviderWrapper): number {
-    const rank = this.#ranks.get(wrapper) ?? reachable(wrapper).size;
-    this.#ranks.set(wrapper, rank);
-    return rank;
+    return this.#ranks.getOrInsertComputed(wrapper, (each) => reachable(each).size);
   }
 
   #build(): void {
     this.#byToken.clear();
     for (const { providers, injectables, controllers } of this.modules.values()) {
       for (const wrapper of [...providers.values(), ...injectables.values(), ...controllers.values()]) {
-        this.#byToken.set(wrapper.token, [...(this.#byToken.get(wrapper.token) ?? []), wrapper]);
+        this.#byToken.getOrInsert(wrapper.token, []).push(wrapper);
       }
     }
     this.#indexedModules = this.modules.size;

@@ -93,8 +93,7 @@ export class RunAlone implements Feature {
   /** The workers of one application have the same registry, and make room for each other. */
   constructor(registry: JobRegistry, worker: Worker) {
     this.#worker = worker;
-    this.#process = processes.get(registry) ?? new SharedProcess();
-    processes.set(registry, this.#process);
+    this.#process = processes.getOrInsertComputed(registry, () => new SharedProcess());
     // Making room must cost no attempt.
     this.#crashesUntilRisk = worker.capabilities.freeDeferral
       ? crashesUntilRisk(worker.options.crashAllowance)

@@ -35,8 +35,7 @@ export class Sources {
       ? this.all.map(({ name }) => name).filter((name) => names.has(name))
       : [];
     this.all = [...new Set([...turns, ...names])].map((name) => {
-      const source = this.known.get(name) ?? new Source(name, this.#context, this.wake);
-      this.known.set(name, source);
+      const source = this.known.getOrInsertComputed(name, () => new Source(name, this.#context, this.wake));
       source.chunked = chunks.queue(name);
       source.hasIsolatedJobs = isolated?.limitOf(name) !== undefined;
       source.restsUntil = 0;

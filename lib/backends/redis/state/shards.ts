@@ -39,21 +39,6 @@ export function recordKeysOf(prefix: string): string[] {
   return SHARDS.map((shard) => shardKey(prefix, shard, 'records'));
 }
 
-/** Groups items by shard, and keeps their order. */
-export function byShard<Item>(
-  items: readonly Item[],
-  shardOfItem: (item: Item) => number,
-): Map<number, Item[]> {
-  const groups = new Map<number, Item[]>();
-  for (const item of items) {
-    const shard = shardOfItem(item);
-    const group = groups.get(shard);
-    if (group === undefined) groups.set(shard, [item]);
-    else group.push(item);
-  }
-  return groups;
-}
-
 /** Runs the scripts of `scripts/state/`: one request for all shards on a single server, and one for each on a cluster. */
 export class Shards {
   readonly #connection: RedisConnection;

@@ -210,8 +210,7 @@ export class MysqlInserter {
     // The caller's snapshot may still show a job that has finished, so the keys are read on a connection of the queue.
     const held = new Set((await this.#holders(caller, keyed, 'committed')).keys());
 
-    const pushed = this.#pushedBy.get(caller.id) ?? new Map<string | null, string>();
-    this.#pushedBy.set(caller.id, pushed);
+    const pushed = this.#pushedBy.getOrInsert(caller.id, new Map());
     // A rollback to a savepoint may have removed a job that this transaction pushed.
     const earlier = keyed.filter((job) => pushed.has(keyOf(job)));
     for (const [key, id] of await this.#holders(caller, earlier, 'uncommitted')) {

@@ -263,9 +263,8 @@ export class Round {
     );
     const started = new Map<Candidate, SqlRow[]>();
     for (const [seq, candidate] of dealt) {
-      const rows = started.get(candidate) ?? [];
+      const rows = started.getOrInsert(candidate, []);
       if (bySeq.has(seq)) rows.push(bySeq.get(seq) as SqlRow);
-      started.set(candidate, rows);
       candidate.row.turn = ++this.#snapshot.own.lastTurn;
     }
     for (const [candidate, rows] of started) this.#endTurn(candidate, rows);

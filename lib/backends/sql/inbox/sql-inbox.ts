@@ -155,9 +155,7 @@ export class SqlInbox implements InboxTable {
     for (const outcome of outcomes) {
       if (outcome.action === 'postpone') {
         const times = { graceFrom: outcome.graceFrom, retryInMs: outcome.retryInMs };
-        const alike = postponed.get(JSON.stringify(times)) ?? { times, rows: [] as InboxRow[] };
-        alike.rows.push(outcome.row);
-        postponed.set(JSON.stringify(times), alike);
+        postponed.getOrInsert(JSON.stringify(times), { times, rows: [] }).rows.push(outcome.row);
         continue;
       }
       if (outcome.action === 'fail' && retentionOf(this.#settings.failedJobs, outcome.job.queue) !== null)

@@ -67,9 +67,7 @@ function afterMikroOrmCommit(connection: Committing, context: KyselyState, liste
   const waiting = commitListeners.get(connection) ?? watchCommits(connection);
   // Otherwise the listeners of transactions that roll back would pile up until the next commit.
   removeEnded(waiting);
-  const listeners = waiting.get(context) ?? [];
-  listeners.push(listener);
-  waiting.set(context, listeners);
+  waiting.getOrInsert(context, []).push(listener);
 }
 
 function watchCommits(connection: Committing): CommitListeners {
