@@ -47,7 +47,7 @@ async function loadWithNode(path: string): Promise<unknown> {
   return connectionsOf(await import(pathToFileURL(path).href));
 }
 
-/** Bun, a loader such as tsx and newer versions of Node run TypeScript themselves, but Node knows no aliases or decorators. */
+/** Node, Bun and a loader such as tsx run TypeScript themselves, but Node knows no aliases or decorators. */
 async function loadTypeScript(path: string): Promise<unknown> {
   try {
     return await withoutModuleTypeWarnings(() => loadWithNode(path));

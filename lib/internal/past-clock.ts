@@ -1,6 +1,7 @@
 // Finds out whether synchronous code depends on the time. Running it twice does not show that, because it may round the time
 // to a day or a year. So the code runs with clocks that are set back. They are never set forward, because a generator of
 // ordered ids or a cache would remember that time.
+import { orUndefined } from './or-undefined.js';
 
 /** A little over eight years. Its multiples differ in every unit, and reach each part of the week and the day. */
 const STEP_MS = Date.UTC(1978, 2, 10, 3, 25, 31, 567);
@@ -18,23 +19,15 @@ export function findAtAnyTime<T>(compute: () => T | undefined): T | undefined {
   const behindBefore = behindMs;
   const restorers = replaceClocks();
   try {
-    let found = attempt(compute);
+    let found = orUndefined(compute);
     for (const step of reads === readsBefore ? [] : STEPS) {
       behindMs = step * STEP_MS;
-      found ??= attempt(compute);
+      found ??= orUndefined(compute);
     }
     return found;
   } finally {
     behindMs = behindBefore;
     for (const restore of restorers) restore();
-  }
-}
-
-function attempt<T>(compute: () => T): T | undefined {
-  try {
-    return compute();
-  } catch {
-    return undefined;
   }
 }
 

@@ -1,6 +1,7 @@
 // The check that the URL of every server must pass. No message shows a part of the URL, which may be a part of its password.
 import * as v from 'valibot';
 import { must, type Schema } from './options.js';
+import { orUndefined } from './or-undefined.js';
 
 /** What the messages advise for one kind of server. */
 export interface UrlAdvice {
@@ -35,21 +36,13 @@ export function urlProblem(url: string, advice: UrlAdvice): string | undefined {
   if (/,\s*\w+:$/.test(host) && path.startsWith('//')) return list;
   // After a "/", "?" or "#" in a password, the real host is in a later part, and the user name is read as the host.
   const later = [path, fragment, ...query.split('&').filter((each) => !MAY_HAVE_AT_SIGN.test(each))];
-  if (later.some((part) => part.includes('@')) || !canDecode(login)) return UNENCODED;
+  const canDecode = orUndefined(() => decodeURIComponent(login)) !== undefined;
+  if (later.some((part) => part.includes('@')) || !canDecode) return UNENCODED;
   if (host.includes(',') || /[?&]host=[^&/]*,/.test(query)) return list;
   if (/\s#/.test(host + path + query + fragment))
     return 'must be a URL without a comment after it. Put the comment on its own line of the .env file.';
   if (URL.canParse(url)) return undefined;
   return `is not a valid URL. Check its host and port, as in ${example}. In an .env file, an unencoded "#" cuts off the rest.`;
-}
-
-function canDecode(text: string): boolean {
-  try {
-    decodeURIComponent(text);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** Its output has no whitespace around it, such as the carriage return of an .env file. */

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { types } from 'node:util';
 
 const serials = new WeakMap<object, number>();
@@ -10,7 +10,7 @@ let lastSerial = 0;
  * because settings contain passwords.
  */
 export function settingsKey(settings: unknown): string {
-  return createHash('sha256').update(textOf(settings, [])).digest('base64');
+  return hash('sha256', textOf(settings, []), 'base64');
 }
 
 /** Returns equal settings that a later assignment to the given object does not change, if a copy can be equal. */

@@ -1,4 +1,3 @@
-import { types } from 'node:util';
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, finite, integer, parseOptions, strictOptions } from '../internal/options.js';
@@ -110,7 +109,7 @@ async function resultOf(entry: unknown, delivery: JobDelivery | undefined): Prom
   if (delivery !== undefined && (isObservable(result) || isGenerator(result)))
     result = await handlerResult(result, delivery);
   // `instanceof` misses an error from another realm, as in Jest.
-  if (result instanceof Error || types.isNativeError(result)) throw result;
+  if (result instanceof Error || Error.isError(result)) throw result;
   return result;
 }
 

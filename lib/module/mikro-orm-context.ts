@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { types } from 'node:util';
 import type { ModulesContainer } from '@nestjs/core';
 import { inCleanContext } from '../internal/clean-context.js';
+import { orUndefined } from '../internal/or-undefined.js';
 import { isInstrumented } from '../jobs/scope/index.js';
 import type { WorkerDependencies } from '../worker/index.js';
 import type { TransactingManager } from './mikro-orm-transactions.js';
@@ -121,9 +122,5 @@ function isManager(value: unknown): value is EntityManager {
 /** Reads a field without running a getter. A getter or a proxy of the application may throw outside a request. */
 function ownField(value: unknown, key: string): unknown {
   if (typeof value !== 'object' || value === null) return undefined;
-  try {
-    return Object.getOwnPropertyDescriptor(value, key)?.value;
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => Object.getOwnPropertyDescriptor(value, key)?.value);
 }

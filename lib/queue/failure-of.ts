@@ -1,4 +1,4 @@
-import { inspect, types } from 'node:util';
+import { inspect } from 'node:util';
 import {
   type Failure,
   type FailureCause,
@@ -202,7 +202,7 @@ function isLongList(value: unknown): boolean {
 
 /** Also recognizes errors from another realm, such as a `vm` context or Jest's sandbox. */
 function isError(value: unknown): boolean {
-  return types.isNativeError(value) || orUndefined(() => value instanceof Error) === true;
+  return Error.isError(value) || orUndefined(() => value instanceof Error) === true;
 }
 
 function isObject(value: unknown): value is object {

@@ -160,9 +160,9 @@ export function displayed(value: unknown, redact: Redact): WireValue {
 function notStored(what: keyof typeof MAX_BYTES, job: string, error: unknown): Error {
   // A proxy may throw anything.
   let problem = `it cannot be read. ${ADVICE[what]}`;
-  if (types.isNativeError(error) && error instanceof BudgetExceeded)
+  if (Error.isError(error) && error instanceof BudgetExceeded)
     problem = `it has more than ${MAX_BYTES[what]} bytes. Store large data elsewhere and use a reference.`;
-  if (types.isNativeError(error) && error instanceof InvalidValue) {
+  if (Error.isError(error) && error instanceof InvalidValue) {
     const place = error.path === '' ? 'it' : `the value at ${error.path}`;
     // The codec's advice on `undefined` is about arrays.
     problem = `${place} is ${error.problem}. ${(error.path !== '' && error.advice) || ADVICE[what]}`;

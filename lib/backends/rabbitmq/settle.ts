@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { Message } from 'amqplib';
 import {
   ID_PATTERN,
@@ -166,7 +166,7 @@ export class Settler {
   /** RabbitMQ redelivers at once, so a job that can never be settled would otherwise run in a tight loop. */
   #requeueWithBackoff(receipt: RabbitMqReceipt): void {
     // Each copy has a new message id, but the same body.
-    const id = createHash('sha256').update(receipt.message.content).digest('base64');
+    const id = hash('sha256', receipt.message.content, 'base64');
     const failures = (this.#failures.get(id) ?? 0) + 1;
     this.#failures.delete(id);
     this.#failures.set(id, failures);

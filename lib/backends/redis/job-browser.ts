@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   type BrowsePage,
   type BrowseQuery,
@@ -249,7 +249,7 @@ function storedJobOf(
   const { id, header, body } = readMember(member, largeBody);
   return {
     // A malformed member has no id, so its hash is used.
-    id: id === '' ? createHash('sha256').update(member).digest('hex').slice(0, 32) : id,
+    id: id === '' ? hash('sha256', member).slice(0, 32) : id,
     queue,
     state,
     header,

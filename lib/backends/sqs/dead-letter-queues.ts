@@ -1,4 +1,5 @@
 import { QueueConfigurationException, ServerRefused } from '../../contract/index.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 import { RequestFailed, whyCopyRejected } from './errors.js';
 import { nameInArn } from './message.js';
 import type { QueueRef, SqsQueues } from './queues.js';
@@ -67,12 +68,10 @@ export class DeadLetterQueues {
   async readPolicy(queue: QueueRef): Promise<Target | RequestFailed | null> {
     const attributes = await this.#queues.attributes(queue, ['RedrivePolicy']);
     if (attributes instanceof RequestFailed) return attributes;
-    try {
-      const sqsName = nameInArn(JSON.parse(attributes.RedrivePolicy ?? '').deadLetterTargetArn);
-      return sqsName ? { sqsName } : null;
-    } catch {
-      return null;
-    }
+    const sqsName = orUndefined(() =>
+      nameInArn(JSON.parse(attributes.RedrivePolicy ?? '').deadLetterTargetArn),
+    );
+    return sqsName ? { sqsName } : null;
   }
 
   async #check(queue: string): Promise<void> {

@@ -7,6 +7,7 @@ import {
   type RawHeader,
   withDueTime,
 } from '../../contract/index.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 
 /** The most entries in a batch, and the most messages from one receive. */
 export const BATCH_ENTRIES = 10;
@@ -82,11 +83,7 @@ function attributesForOtherReaders(json: string): MessageAttributes {
 }
 
 export function fieldsOf(json: string): Readonly<Record<string, unknown>> {
-  try {
-    return Object(JSON.parse(json));
-  } catch {
-    return {};
-  }
+  return Object(orUndefined(() => JSON.parse(json)));
 }
 
 /** The attributes that `headerOf()` reads. */

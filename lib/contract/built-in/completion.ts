@@ -1,3 +1,4 @@
+import { orUndefined } from '../../internal/or-undefined.js';
 import { QueueException } from '../exceptions.js';
 import { type BrowsingBackend, canBrowse } from '../optional/browsing.js';
 import type { FailedJobsBackend } from '../optional/failed-jobs.js';
@@ -87,11 +88,7 @@ export async function isCompleted(backend: QueueBackend, queue: string, id: stri
 }
 
 export function hasCompletionMark(body: string | Uint8Array): boolean {
-  try {
-    return 'completed' in JSON.parse(Buffer.from(body).toString());
-  } catch {
-    return false;
-  }
+  return orUndefined(() => 'completed' in JSON.parse(Buffer.from(body).toString())) ?? false;
 }
 
 /**

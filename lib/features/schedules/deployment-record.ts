@@ -6,7 +6,7 @@
 // | Absent, or has a free spot | Becomes a holder          | Leaves, and deletes the record if it was the last |
 // | Has it as a holder         | Extends its own time      | The same                                          |
 // | Has enough other holders   | Leaves it alone           | Leaves it alone                                   |
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
 import type { RecordType } from '../../state/index.js';
@@ -48,7 +48,7 @@ export function deploymentRecordType(storedName: string): RecordType<DeploymentR
 }
 
 export function deploymentIdOf(deployment: Deployment): string {
-  return createHash('sha256').update(JSON.stringify(deployment)).digest('hex').slice(0, 32);
+  return hash('sha256', JSON.stringify(deployment)).slice(0, 32);
 }
 
 /** A time far ahead was written while the store's clock was wrong. */

@@ -11,6 +11,7 @@ import {
   oneOf,
   parseOptions,
 } from '../../internal/options.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 import { adviceFor, type JobInstance, type PushableJob } from '../../jobs/index.js';
 import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
 import { TIMER_PREFIX } from '../../state/index.js';
@@ -130,11 +131,7 @@ export const DECLARATION = v.object({
 } satisfies EntriesOf<Omit<ScheduleDeclaration<PushableJob>, keyof ScheduleSettings>>);
 
 function isTimeZone(value: unknown): boolean {
-  try {
-    return typeof value === 'string' && Number.isFinite(offsetsOf(value)(0));
-  } catch {
-    return false;
-  }
+  return typeof value === 'string' && Number.isFinite(orUndefined(() => offsetsOf(value)(0)));
 }
 
 /** Validates everything but the cron pattern and `otherKeys`. `call` begins the error message. */

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   InvalidStepException,
   LeaseLostException,
@@ -153,7 +153,7 @@ export class Session {
   idempotencyKeyOf(step: Pick<StoredStep, 'name' | 'type'>): string {
     const { round } = this.journal.uncertain.get(stepKeyOf(step)) ?? this.journal;
     const text = `${this.delivery.job.id}:${round}:${stepKeyOf(step)}`;
-    return createHash('sha256').update(text).digest('hex').slice(0, 32);
+    return hash('sha256', text).slice(0, 32);
   }
 
   /** A deploy has marked a step as sensitive after it had finished. */

@@ -1,4 +1,5 @@
 import { ENCRYPTED, MAX_BODY_BYTES, type WireObject, type WireValue } from '../../contract/index.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { bufferCodec } from './built-in-codecs.js';
@@ -138,11 +139,7 @@ export function rememberDecoded(plans: readonly ArgumentPlan[], args: WireObject
 
 /** The job may not run in this process, or its handler may have changed its copy. */
 function decodeAgain(plan: ArgumentPlan, value: WireValue | undefined): unknown {
-  try {
-    return plan.decode(value, []);
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => plan.decode(value, []));
 }
 
 function stringsIn(values: readonly unknown[]): readonly string[] {

@@ -1,4 +1,5 @@
 import { type Class, type Expression, type Options, parseExpressionAt, type Pattern } from 'acorn';
+import { orUndefined } from '../../internal/or-undefined.js';
 
 /** The source text of a class or function as it runs: compiled, and perhaps bundled and minified. */
 export function sourceOf(target: object): string {
@@ -42,11 +43,7 @@ export function parseMethodParameters(method: object): readonly Pattern[] {
 }
 
 function parse(text: string, options: Partial<Options> = {}): Expression | null {
-  try {
-    return parseExpressionAt(text, 0, { ecmaVersion: 'latest', ...options });
-  } catch {
-    return null;
-  }
+  return orUndefined(() => parseExpressionAt(text, 0, { ecmaVersion: 'latest', ...options })) ?? null;
 }
 
 /** Returns null for a destructured parameter or a rest parameter. */

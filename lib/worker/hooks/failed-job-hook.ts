@@ -1,4 +1,5 @@
 import { isLocked } from '../../encryption/index.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 import { type JobDefinition, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery } from '../../queue/index.js';
 import { rebuild } from '../delivery/verdict.js';
@@ -28,9 +29,5 @@ export function failedJobHook(log: WorkerLog): Feature {
 /** A job can fail before it was rebuilt, as at the crash limit. If it cannot be rebuilt, there is no method to call. */
 function instanceOf({ instance, job }: HeldDelivery, definition: JobDefinition): object | null {
   if (isLocked(job.args)) return null;
-  try {
-    return instance ?? rebuild(definition, job);
-  } catch {
-    return null;
-  }
+  return instance ?? orUndefined(() => rebuild(definition, job)) ?? null;
 }

@@ -173,7 +173,7 @@ function sizeOf(value: unknown): number {
 }
 
 function kindOf(value: object): Node['kind'] {
-  if (types.isNativeError(value) || value instanceof Error) return markOf(value);
+  if (Error.isError(value) || value instanceof Error) return markOf(value);
   if (types.isMap(value)) return 'map';
   if (types.isSet(value)) return 'set';
   if (Reflect.get(value, Symbol.toStringTag) === 'Headers') return 'headers';

@@ -47,7 +47,7 @@ export function loadServerDriver(driver: ServerDriver): Promise<LoadedLibrary> {
       mariadb,
     );
   // MikroORM 6 installs MariaDB's own driver, which has login methods that mysql2 lacks.
-  return driver === 'mariadb' ? Promise.resolve().then(mariadb).catch(any) : any();
+  return driver === 'mariadb' ? Promise.try(mariadb).catch(any) : any();
 }
 
 /**

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-errors.js';
 import type { TableNames } from '../tables.js';
 import { PlannedSizes } from './pg-plans.js';
@@ -55,7 +55,7 @@ const names = new Map<string, string>();
 function statementName(text: string): string | undefined {
   const known = names.get(text);
   if (known !== undefined || names.size >= MAX_NAMES) return known;
-  const name = `kinetis_queue_${createHash('sha256').update(text).digest('hex').slice(0, 24)}`;
+  const name = `kinetis_queue_${hash('sha256', text).slice(0, 24)}`;
   names.set(text, name);
   return name;
 }

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   type DueRowsQuery,
   ENVELOPE_VERSION,
@@ -125,7 +125,7 @@ export class SqlInbox implements InboxTable {
   beforePoll(names: readonly string[]): (signal: AbortSignal) => Promise<void> {
     const notifications = this.#notifications;
     // A worker may spare another its poll only if both have the same jobs.
-    const topic = `${NOTIFICATION}:${createHash('sha256').update(names.join()).digest('base64url')}`;
+    const topic = `${NOTIFICATION}:${hash('sha256', names.join(), 'base64url')}`;
     notifications.topics.set(NOTIFICATION, topic);
     const announceEmpty = notifications.beforePoll([topic]);
     return (signal) => {
