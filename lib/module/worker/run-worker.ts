@@ -151,7 +151,7 @@ class WorkerProcess {
   #forced = false;
   /** Set after an unhandled rejection. */
   #rejectionDeadline: NodeJS.Timeout | null = null;
-  #endNow: (code: number) => void = () => undefined;
+  readonly #earlyExit = Promise.withResolvers<number>();
 
   constructor(
     module: ApplicationModule,
@@ -166,7 +166,6 @@ class WorkerProcess {
   }
 
   async run(): Promise<number> {
-    const ended = new Promise<number>((resolve) => (this.#endNow = resolve));
     // Without its own listener, a process that is PID 1 in a container ignores these signals.
     const stopListening = onStopSignals((signal) =>
       this.#stopped ? this.#force(signal) : this.#stop(signal),
@@ -174,7 +173,7 @@ class WorkerProcess {
     const stopReporting = onFatalRejection((error, promise) => this.#onRejection(error, promise));
     process.on('exit', this.#onExit);
     try {
-      const exitCode = await Promise.race([this.#serve(), ended]);
+      const exitCode = await Promise.race([this.#serve(), this.#earlyExit.promise]);
       return exitCode === 0 && this.#rejectionDeadline !== null ? 1 : exitCode;
     } finally {
       stopListening();
@@ -356,7 +355,10 @@ class WorkerProcess {
     const { shutdownTimeoutSeconds } = withDefaults(WORKER_OPTIONS, this.#given);
     const waitMs =
       this.#worker === null ? FORCED_END_MS : (shutdownTimeoutSeconds + SHUTDOWN_MARGIN_SECONDS) * 1_000;
-    this.#rejectionDeadline ??= setTimeout(() => this.#endNow(1), Math.min(waitMs, LONGEST_TIMER_MS));
+    this.#rejectionDeadline ??= setTimeout(
+      () => this.#earlyExit.resolve(1),
+      Math.min(waitMs, LONGEST_TIMER_MS),
+    );
   }
 
   #force(signal: NodeJS.Signals): void {
@@ -364,8 +366,8 @@ class WorkerProcess {
     if (this.#forced || this.#drain?.isClosed === true) return;
     this.#forced = true;
     this.#log.worker('warn', 'worker.forced', { signal });
-    setTimeout(() => this.#endNow(1), FORCED_END_MS).unref();
-    if (this.#worker === null || this.#drain?.begun === true) this.#endNow(1);
+    setTimeout(() => this.#earlyExit.resolve(1), FORCED_END_MS).unref();
+    if (this.#worker === null || this.#drain?.begun === true) this.#earlyExit.resolve(1);
     else void this.#worker.forceStop();
   }
 }

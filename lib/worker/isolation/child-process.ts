@@ -78,20 +78,20 @@ export class Child {
   #current: { readonly listener: RunListener; end(exit: Exit): void } | null = null;
   #exit: Exit | null = null;
   #stderr = '';
-  #onBoot: (boot: Boot) => void = () => undefined;
+  readonly #boot = Promise.withResolvers<Boot>();
 
   constructor(owner: ChildOwner) {
     this.#maxRuns = owner.maxJobsPerProcess;
     const cancelDeadline = setDeadline(BOOT_SECONDS * 1_000, () =>
-      this.#onBoot({
+      this.#boot.resolve({
         error: `The process was not ready after ${BOOT_SECONDS} s. Check that its entry file calls runWorker().`,
       }),
     );
-    this.booted = new Promise<Boot>((resolve) => (this.#onBoot = resolve)).finally(cancelDeadline);
+    this.booted = this.#boot.promise.finally(cancelDeadline);
     this.exited = this.#live(owner).then((exit) => {
       this.#exit = exit;
       const advice = this.#stderr.includes('EADDRINUSE') ? PORT_ADVICE : '';
-      this.#onBoot({
+      this.#boot.resolve({
         error: `The process ${exit.description} before runWorker() had started the application.${advice}`,
         isStopSignal: isStopSignal(this.#process?.signalCode),
       });
@@ -181,8 +181,8 @@ export class Child {
       );
     };
     return {
-      booted: () => this.#onBoot({ isReady: true }),
-      bootFailed: (error) => this.#onBoot({ error }),
+      booted: () => this.#boot.resolve({ isReady: true }),
+      bootFailed: (error) => this.#boot.resolve({ error }),
       started: () => this.#current?.listener.onStarted(),
       ended: () => this.#current?.listener.delivery.timeLimit?.pause(),
       retire: () => {

@@ -40,23 +40,22 @@ export type Connect = (owner: SocketOwner) => Promise<RawConnection>;
 export class ServerConnection {
   /** Resolves after the login. */
   readonly ready: Promise<RawConnection>;
+  readonly #loss = Promise.withResolvers<void>();
   /** Resolves when the connection has failed or is being closed. */
-  readonly lost: Promise<void>;
+  readonly lost: Promise<void> = this.#loss.promise;
   awaitsPassword = false;
   #raw: RawConnection | undefined;
   #socket: Duplex | undefined;
   #abort = (): void => undefined;
   #isLost = false;
-  #markLost = (): void => undefined;
   #closing: Promise<void> | undefined;
 
+  readonly #markLost = (): void => {
+    this.#isLost = true;
+    this.#loss.resolve();
+  };
+
   constructor(connect: Connect) {
-    this.lost = new Promise((resolve) => {
-      this.#markLost = () => {
-        this.#isLost = true;
-        resolve();
-      };
-    });
     this.ready = this.#logIn(connect);
   }
 

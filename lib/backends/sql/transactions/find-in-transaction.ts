@@ -27,10 +27,8 @@ export function lookupsByKey(
     transaction === undefined
       ? readRows(client, settings, during, 'findByKeys', { queue, ...textList(keys) })
       : findAll(client, settings, queue, keys, transaction);
-  const lookups =
-    lookupsOfCall.get(call) ?? new Batchers((queue) => lookupsBy('unique_key', (keys) => find(queue, keys)));
-  lookupsOfCall.set(call, lookups);
-  return lookups;
+  const create = () => new Batchers((queue) => lookupsBy('unique_key', (keys) => find(queue, keys)));
+  return lookupsOfCall.getOrInsertComputed(call, create);
 }
 
 /** See `JoiningBackend.lookupsDuring()`. */
