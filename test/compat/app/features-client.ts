@@ -65,11 +65,12 @@ async function push(queue: Queue, spec: Spec): Promise<string> {
   return (await queue.push(job, options)) as string;
 }
 
-/** The versions derive different fields for a rate that has no `burst`. */
+/** The versions derive different fields for a rate that has no `burst`. `pausedGroups` has replaced a flag of each group. */
 function withPlainRates(status: LimitStatus): LimitStatus {
-  return JSON.parse(JSON.stringify(status), (key, value) =>
-    key === 'rate' && value !== null ? { max: value.max, perSeconds: value.perSeconds } : value,
-  );
+  return JSON.parse(JSON.stringify(status), (key, value) => {
+    if (key === 'isPausedUntilResumed') return undefined;
+    return key === 'rate' && value !== null ? { max: value.max, perSeconds: value.perSeconds } : value;
+  });
 }
 
 function jobOperations(queue: Queue, admin: QueueAdmin) {

@@ -51,7 +51,7 @@ it("follows an operator's retry and cancellation", async () => {
   fixture.handler = fail;
   await fixture.work();
   const [failed] = (await fixture.admin.failed.list()).jobs;
-  expect(failed.job.body.schedule.name).toBe(name);
+  expect(JSON.parse(failed.body).schedule.name).toBe(name);
   await fixture.admin.failed.retry(failed.id);
   expect(await runsIn(fixture)).toMatchObject([{ state: 'waiting' }]);
   fixture.handler = () => undefined;
