@@ -49,6 +49,7 @@ import {
 } from '../features/tracking/index.js';
 import { oneOf, strictOptions } from '../internal/options.js';
 import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
+import { asFailedJobs } from './dead-letters.js';
 import { checkedBacklogs, checkedExplanation, findingsOf, type HealthFinding } from './findings/index.js';
 import {
   diagnose,
@@ -63,9 +64,8 @@ import {
   type QueueFinding,
   search,
 } from './inspect/index.js';
-import { asFailedJobs } from './dead-letters.js';
-import type { Queue } from './queue.js';
 import { QueueSchedules } from './queue-schedules.js';
+import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
 
 const LIMITS_OPTIONS = strictOptions({ groups: v.optional(LIMIT, 10) });

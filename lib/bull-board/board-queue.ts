@@ -1,3 +1,4 @@
+import { type BrowsedJob, ClearableQueue, type FailedJob, type Queue, QueueAdmin } from '../api/index.js';
 import {
   canBrowse,
   hasGroups,
@@ -6,7 +7,6 @@ import {
   type QueueBackend,
   type QueueCounts,
 } from '../contract/index.js';
-import { type BrowsedJob, ClearableQueue, type FailedJob, type Queue, QueueAdmin } from '../api/index.js';
 import { Limits } from '../features/limits/index.js';
 import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 

@@ -5,8 +5,8 @@ import { isLocked } from '../encryption/index.js';
 import type { JobStatus } from '../features/tracking/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
 import { failureOf } from '../queue/index.js';
-import type { StoredJob } from './board-queue.js';
 import { truncate, truncateText } from '../queue/truncate.js';
+import type { StoredJob } from './board-queue.js';
 
 /** A stack may be this many times as long as `maxTextLength`. */
 const STACK_FACTOR = 10;

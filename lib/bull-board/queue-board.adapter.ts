@@ -8,8 +8,8 @@ import {
   MAX_FAILED_SCAN,
   type QueueBackend,
 } from '../contract/index.js';
-import { DEFAULT_CONNECTION } from '../queue/index.js';
 import type { JobStatus as TrackedStatus } from '../features/tracking/index.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { BoardError } from './board-guard.js';
 import type { BoardQueue, StoredJob } from './board-queue.js';
 import type { BoardState } from './board-state.js';

@@ -1,11 +1,11 @@
 import type { DynamicModule, Type } from '@nestjs/common';
 import { type DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
-import type { QueueBaseOptions } from './connection/connection.js';
 import { FlowProducer } from './classes/flow-producer.js';
 import { QueueEvents } from './classes/queue-events.js';
 import { Queue } from './classes/queue.js';
 import { Worker } from './classes/worker.js';
+import type { QueueBaseOptions } from './connection/connection.js';
 
 const ORIGINAL = Symbol.for('kinetis-queue.registerWorkers');
 

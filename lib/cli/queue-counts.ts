@@ -1,6 +1,6 @@
+import { type Queue, queuesWithFailures } from '../api/index.js';
 import { canListQueues, QueueConfigurationException, type QueueCounts } from '../contract/index.js';
 import { nearMiss } from '../internal/near-miss.js';
-import { type Queue, queuesWithFailures } from '../api/index.js';
 import type { Terminal } from './terminal.js';
 
 export interface NamedCounts extends QueueCounts {

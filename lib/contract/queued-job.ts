@@ -1,6 +1,6 @@
 import { integer } from '../internal/options.js';
-import { isName, MAX_ATTEMPTS, MAX_PRIORITY, MIN_PRIORITY, NAME, parseArgument, PRIORITY } from './checks.js';
 import type { GrantedClaim } from './built-in/reserve-claims.js';
+import { isName, MAX_ATTEMPTS, MAX_PRIORITY, MIN_PRIORITY, NAME, parseArgument, PRIORITY } from './checks.js';
 import type { JobBody, JobHeader, WireObject, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
 

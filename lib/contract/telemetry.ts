@@ -1,8 +1,8 @@
 import type { MalformedJobSettledException } from './exceptions.js';
 import type { LimitStatus } from './limits.js';
-import type { FailureCause } from './settlement.js';
 import type { QueueCounts } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
+import type { FailureCause } from './settlement.js';
 import type { StepType } from './steps.js';
 import type { StoreOutcome } from './store.js';
 

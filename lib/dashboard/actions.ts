@@ -1,11 +1,11 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
 import { ClearableQueue, describeOwed, type ExplainedJob, hiddenName } from '../api/index.js';
 import type { LimitsOverride } from '../contract/index.js';
-import { describeParked } from '../features/steps/index.js';
-import { formatJobs } from '../internal/format.js';
 import { isNamedLikeOutbox, outboxOf } from '../features/outbox/index.js';
-import { REDACTED } from '../jobs/index.js';
+import { describeParked } from '../features/steps/index.js';
 import { within } from '../internal/deadline.js';
+import { formatJobs } from '../internal/format.js';
+import { REDACTED } from '../jobs/index.js';
 import { type JobChange, onFailures, onSelected } from './bulk.js';
 import { FINAL, hidden } from './components.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';

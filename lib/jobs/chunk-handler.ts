@@ -1,11 +1,11 @@
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, finite, integer, parseOptions, strictOptions } from '../internal/options.js';
+import { adviceFor } from './bullmq-advice.js';
 import type { ChunkHandler } from './delivery-scope.js';
 import { isGenerator } from './generators.js';
 import type { JobResult, ObservableLike } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import { adviceFor } from './bullmq-advice.js';
 import { handlerResult, isObservable, lastValueOf, originIn } from './observables.js';
 
 /**

@@ -1,11 +1,11 @@
 import * as v from 'valibot';
 import { type GroupName, JobDeclarationException } from '../contract/index.js';
-import { adviceFor } from './bullmq-advice.js';
 import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
 import { planArgument } from './arguments/argument-plan.js';
 import { isSchema, schemaCodec, type StandardSchema } from './arguments/custom-codecs.js';
 import { taggedCodec } from './arguments/tagged-codec.js';
+import { adviceFor } from './bullmq-advice.js';
 import { constructorShape } from './constructor/constructor-shape.js';
 import {
   type AnyJobClass,

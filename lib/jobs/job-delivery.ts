@@ -5,8 +5,8 @@ import {
   type QueuedJob,
   SECONDS_OPTION,
 } from '../contract/index.js';
-import { knownOptions } from '../internal/options.js';
 import { mayBeIgnored } from '../internal/observed-promise.js';
+import { knownOptions } from '../internal/options.js';
 import type { JobSteps } from './job-steps.js';
 
 /**

@@ -1,10 +1,10 @@
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
 import { type EntriesOf, parseOptions, strictOptions } from '../internal/options.js';
+import { adviceFor } from './bullmq-advice.js';
 import { CHUNK_OPTIONS, type ChunkOptions, type ChunkResults } from './chunk-handler.js';
 import type { JobResult } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
-import { adviceFor } from './bullmq-advice.js';
 import {
   type CheckedDecorator,
   type JobClasses,

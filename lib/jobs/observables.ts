@@ -1,7 +1,7 @@
 // An Observable does its work only for a subscriber, so a job that merely returned one would succeed without its work.
 import { generatorError, isGenerator } from './generators.js';
-import { JobDelivery } from './job-delivery.js';
 import type { ObservableLike } from './job-definition.js';
+import { JobDelivery } from './job-delivery.js';
 
 interface Source {
   subscribe(observer: { next(value: unknown): void; error(error: unknown): void; complete(): void }): {

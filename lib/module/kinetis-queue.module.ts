@@ -9,12 +9,6 @@ import { METADATA_SOURCE } from '../queue/index.js';
 import { invalid } from './connections.js';
 import { applicationFactories, environmentNames } from './environment-connections.js';
 import { WORKER_SETTING } from './queue-application.js';
-import {
-  CONNECTION_FACTORIES,
-  CONNECTIONS_CLASS,
-  exportedTokens,
-  queueProviders,
-} from './queue-providers.js';
 import type {
   QueueConnectionsFactory,
   QueueInjection,
@@ -22,6 +16,12 @@ import type {
   QueueModuleOptions,
   QueueModuleSettings,
 } from './queue-module-options.js';
+import {
+  CONNECTION_FACTORIES,
+  CONNECTIONS_CLASS,
+  exportedTokens,
+  queueProviders,
+} from './queue-providers.js';
 import { unknownConnectionProviders } from './queue-token.js';
 import { InAppWorkerModule } from './worker/in-app-worker.js';
 

@@ -1,7 +1,7 @@
 import type { Provider } from '@nestjs/common';
 import { JobDeclarationException } from '../contract/index.js';
-import { jobDefinition } from '../jobs/job-definition.js';
 import type { JobClass, PushableJob } from '../jobs/index.js';
+import { jobDefinition } from '../jobs/job-definition.js';
 import { listJob } from '../jobs/scope/index.js';
 
 /**

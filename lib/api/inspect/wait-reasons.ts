@@ -19,8 +19,8 @@ import { slotsFor, workersOf } from './fleet.js';
 import type { JobSummary } from './job-summary.js';
 import { limitCause } from './limit-causes.js';
 import type { Located } from './locate.js';
-import { describeRejection } from './stuck-steps.js';
 import { pagesOf, queuedSource } from './scan.js';
+import { describeRejection } from './stuck-steps.js';
 
 const MAX_POSITION = 1_000;
 const MAX_STEPS = 10;

@@ -2,9 +2,9 @@ import { ConnectionFailed, QueueUnavailableException } from '../../contract/inde
 import { within } from '../../internal/deadline.js';
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs, sleep } from '../../internal/time.js';
+import { importDriver } from '../import-driver.js';
 import type { BrokerAddress } from './address.js';
 import { type FailedHost, INTERNAL_ERROR, NoConnection, replyCodeOf } from './errors.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';

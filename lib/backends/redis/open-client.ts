@@ -1,12 +1,12 @@
 import type { Cluster, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import { QueueUnavailableException } from '../../contract/index.js';
-import { importDriver } from '../import-driver.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs } from '../../internal/time.js';
+import { importDriver } from '../import-driver.js';
 import { connectNow, type Credentials, renewLogins } from './credentials.js';
-import type { RedisSource } from './source.js';
 import { isFromReplica, replyCodeOf } from './server-errors.js';
 import type { IoRedis, Sockets } from './sockets.js';
+import type { RedisSource } from './source.js';
 
 export type RedisClient = Redis | Cluster;
 

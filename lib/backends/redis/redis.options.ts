@@ -23,8 +23,8 @@ import {
 import { PASSWORD_FUNCTION, type PasswordFunction } from '../../internal/password.js';
 import { HOST } from '../../internal/server-url.js';
 import { credentialsFrom, type Login } from './credentials.js';
-import { assertInEffect, assertKeyPrefix, SERVER_KEYS, type ServerKey } from './ignored-settings.js';
 import { DEFAULT_PREFIX } from './default-prefix.js';
+import { assertInEffect, assertKeyPrefix, SERVER_KEYS, type ServerKey } from './ignored-settings.js';
 import { localhostWarnings } from './missing-server.js';
 import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
 import type { RedisSource, Server } from './source.js';

@@ -1,7 +1,7 @@
 // Supabase gives its web clients the roles anon and authenticated, and grants them everything on new tables in `public`.
 import { isExposed } from './dialects/findings.js';
-import type { SqlDialect } from './dialects/sql-dialect.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
+import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all } from './dialects/statement.js';
 import type { SqlSession } from './executor/sql-executor.js';
 import { revocationOf } from './migrations.js';

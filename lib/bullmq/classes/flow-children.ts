@@ -8,10 +8,10 @@ import {
   type TreeChild,
 } from '../../features/batches/index.js';
 import { ignoreOutage } from '../../queue/index.js';
-import { failedChildren, pendingChildren, UnrecoverableError } from '../names/errors.js';
+import type { QueueBinding } from '../connection/queue-binding.js';
 import type { JobEntry } from '../jobs/find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions } from '../jobs/job-options.js';
-import type { QueueBinding } from '../connection/queue-binding.js';
+import { failedChildren, pendingChildren, UnrecoverableError } from '../names/errors.js';
 import type { Untyped } from '../names/untyped.js';
 
 /** The children of a job by their keys, with their results or the reasons of their failures. */

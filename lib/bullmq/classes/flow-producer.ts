@@ -1,22 +1,22 @@
 import { memberIdOf, newTreeId, readChildren } from '../../features/batches/index.js';
-import { checkJobOptionNames } from '../names/option-names.js';
 import { allowProxies } from '../../internal/bind-members.js';
 import { copyOfSettings } from '../../internal/settings-key.js';
 import { requestOf } from '../../queue/index.js';
-import { addingTrees, type Member } from '../flows/add-flows.js';
-import { assertAddable } from '../jobs/add-jobs.js';
 import { oneJob, SOME_JOBS } from '../connection/calls.js';
 import type { QueueBaseOptions } from '../connection/connection.js';
+import { QueueBinding } from '../connection/queue-binding.js';
+import { addingTrees, type Member } from '../flows/add-flows.js';
+import { assertAddable } from '../jobs/add-jobs.js';
 import { findJob } from '../jobs/find-jobs.js';
 import { FAILURE_OPTIONS, failureOptionOf, type JobsOptions, unsupported } from '../jobs/job-options.js';
+import { storedJobOf } from '../jobs/stored-job.js';
+import { checkJobOptionNames } from '../names/option-names.js';
+import type { Untyped } from '../names/untyped.js';
+import type { JobsAddedMetricAttributes } from '../telemetry/telemetry-types.js';
 import { loadJob } from './job.js';
 import { Job, type JobInstance } from './public-job.js';
 import { clientOwners, type IoredisListener, QueueBase } from './queue-base.js';
 import { Queue, type QueueOptions } from './queue.js';
-import { QueueBinding } from '../connection/queue-binding.js';
-import { storedJobOf } from '../jobs/stored-job.js';
-import type { JobsAddedMetricAttributes } from '../telemetry/telemetry-types.js';
-import type { Untyped } from '../names/untyped.js';
 
 /** The options of `FlowProducer`. */
 export interface FlowProducerOptions extends QueueBaseOptions {

@@ -1,6 +1,5 @@
 import { InvalidQueueArgumentException, OutcomeUnknown } from '../../contract/index.js';
 import { allowProxies, markTarget } from '../../internal/bind-members.js';
-import type { Activity } from '../running/activity.js';
 import {
   deduplicationScope,
   movingJob,
@@ -9,11 +8,15 @@ import {
   READING,
   UNORDERED,
 } from '../connection/calls.js';
+import type {
+  FinishedStatus,
+  JobProgress,
+  JobState,
+  Notes,
+  QueueBinding,
+} from '../connection/queue-binding.js';
 import { delayJob, markNotes, removeById } from '../jobs/change-job.js';
-import { missingJob, ownedByScheduler, wrongState } from '../names/errors.js';
 import { type JobEntry, findJob, hasEnded } from '../jobs/find-jobs.js';
-import { type Dependencies, dependenciesOf, JobWithChildren } from './flow-children.js';
-import type { ShownOptions } from './installed-job.js';
 import {
   assertFits,
   type JobsOptions,
@@ -28,22 +31,19 @@ import {
   showMissingData,
   showMissingResult,
 } from '../jobs/missing-data.js';
-import type { QueueBase } from './queue-base.js';
-import type { QueueEvents } from './queue-events.js';
 import { releaseOriginal } from '../jobs/remove-jobs.js';
 import { resetsOf, retryJob, type RetryOptions } from '../jobs/retry-jobs.js';
-import type {
-  FinishedStatus,
-  JobProgress,
-  JobState,
-  Notes,
-  QueueBinding,
-} from '../connection/queue-binding.js';
 import { withShownContext } from '../jobs/stored-context.js';
 import { dataOf } from '../jobs/stored-job.js';
+import { waitForJob } from '../jobs/wait-for-job.js';
+import { missingJob, ownedByScheduler, wrongState } from '../names/errors.js';
 import { rejectMembers, USE_PROCESSOR } from '../names/unsupported.js';
 import type { Untyped } from '../names/untyped.js';
-import { waitForJob } from '../jobs/wait-for-job.js';
+import type { Activity } from '../running/activity.js';
+import { type Dependencies, dependenciesOf, JobWithChildren } from './flow-children.js';
+import type { ShownOptions } from './installed-job.js';
+import type { QueueBase } from './queue-base.js';
+import type { QueueEvents } from './queue-events.js';
 
 type Field =
   | 'id'

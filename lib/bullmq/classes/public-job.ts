@@ -1,7 +1,7 @@
-import type { InstalledJob, InstalledJobIfNamed, MissingMember } from './installed-job.js';
-import { Job as JobClass } from './job.js';
 import type { JobProgress } from '../connection/queue-binding.js';
 import type { Untyped } from '../names/untyped.js';
+import type { InstalledJob, InstalledJobIfNamed, MissingMember } from './installed-job.js';
+import { Job as JobClass } from './job.js';
 
 /** The members of the class that the type leaves out, or declares differently. */
 type Replaced = 'debounceId' | 'discard' | 'getFailedChildrenValues' | 'setActivity' | 'storeProgress';

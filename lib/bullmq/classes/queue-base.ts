@@ -10,16 +10,16 @@ import { InFlight } from '../../internal/in-flight.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type Place, READING, type Scope, WHOLE_QUEUE } from '../connection/calls.js';
 import { type QueueBaseOptions, type RedisOptions, shareBinding } from '../connection/connection.js';
-import { guardedTelemetry } from '../telemetry/guarded-telemetry.js';
-import { JobMeter } from '../telemetry/job-meter.js';
-import { unsupported } from '../jobs/job-options.js';
-import { openRedisClient } from '../connection/redis-client.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
+import { openRedisClient } from '../connection/redis-client.js';
+import { unsupported } from '../jobs/job-options.js';
 import { queueNameOf } from '../jobs/stored-job.js';
-import { Tracing } from '../telemetry/tracing.js';
 import { checkClassOptionNames } from '../names/option-names.js';
 import { rejectMembers } from '../names/unsupported.js';
 import type { Untyped } from '../names/untyped.js';
+import { guardedTelemetry } from '../telemetry/guarded-telemetry.js';
+import { JobMeter } from '../telemetry/job-meter.js';
+import { Tracing } from '../telemetry/tracing.js';
 
 /** The last three ask for what these classes do anyway. */
 export const BASE_OPTIONS = [

@@ -3,6 +3,11 @@ import { jobEvents, ListFollower } from '../../features/tracking/index.js';
 import { allowProxies } from '../../internal/bind-members.js';
 import { sleep, Wakeup } from '../../internal/time.js';
 import type { QueueBaseOptions } from '../connection/connection.js';
+import type { JobProgress, QueueBinding } from '../connection/queue-binding.js';
+import { entryOfStatus, hasEnded } from '../jobs/find-jobs.js';
+import { unsupported } from '../jobs/job-options.js';
+import { warnOfUnused } from '../names/unsupported.js';
+import type { Untyped } from '../names/untyped.js';
 import {
   eventsIn,
   KEPT_MS,
@@ -11,12 +16,7 @@ import {
   POLL_MS,
   type QueueEvent,
 } from '../running/event-pages.js';
-import { entryOfStatus, hasEnded } from '../jobs/find-jobs.js';
-import { unsupported } from '../jobs/job-options.js';
 import { BASE_OPTIONS, type IoredisListener, QueueBase } from './queue-base.js';
-import type { JobProgress, QueueBinding } from '../connection/queue-binding.js';
-import { warnOfUnused } from '../names/unsupported.js';
-import type { Untyped } from '../names/untyped.js';
 
 /** The options of `QueueEvents`. */
 export interface QueueEventsOptions extends QueueBaseOptions {

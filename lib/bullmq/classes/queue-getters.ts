@@ -1,15 +1,15 @@
 import { isQueuePaused, parseArgument } from '../../contract/index.js';
 import { oneOf } from '../../internal/options.js';
 import { deduplicationScope, oneJob } from '../connection/calls.js';
+import type { JobState, JobType, QueueBinding } from '../connection/queue-binding.js';
 import { holderOf } from '../jobs/deduplication.js';
 import { type JobEntry, findJob, pagesOf } from '../jobs/find-jobs.js';
-import { Job, loadJob } from './job.js';
 import { countJobs, firstJobs, jobsInStates, rangeOf } from '../jobs/list-jobs.js';
-import { QueueBase } from './queue-base.js';
-import { listSchedulers } from '../schedulers/schedulers.js';
-import type { JobState, JobType, QueueBinding } from '../connection/queue-binding.js';
 import { digestOf } from '../jobs/stored-job.js';
 import type { Untyped } from '../names/untyped.js';
+import { listSchedulers } from '../schedulers/schedulers.js';
+import { Job, loadJob } from './job.js';
+import { QueueBase } from './queue-base.js';
 
 const STATES = [
   'active',

@@ -1,9 +1,9 @@
 import type { QueueBaseOptions } from '../connection/connection.js';
-import { rangeOf } from '../jobs/list-jobs.js';
-import { QueueGetters } from './queue-getters.js';
 import type { FinishedStatus, JobType } from '../connection/queue-binding.js';
+import { rangeOf } from '../jobs/list-jobs.js';
 import type { Untyped } from '../names/untyped.js';
 import { counting, type Metrics, reportsOf } from '../running/worker-report.js';
+import { QueueGetters } from './queue-getters.js';
 
 /** The result of `getMeta()`. `max` and `duration` are the global rate limit. */
 export type QueueMeta = { version?: string; paused?: boolean } & Partial<Record<MetaNumber, number>>;

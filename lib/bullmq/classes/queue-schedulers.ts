@@ -1,11 +1,12 @@
 import { createHash, getFips } from 'node:crypto';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
-import { checkJobOptionNames, checkRepeatOptionNames } from '../names/option-names.js';
 import { type Scope, SOME_JOBS } from '../connection/calls.js';
-import { rangeOf } from '../jobs/list-jobs.js';
-import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from '../jobs/job-options.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
-import { QueueMonitoring } from './queue-monitoring.js';
+import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from '../jobs/job-options.js';
+import { rangeOf } from '../jobs/list-jobs.js';
+import { scheduleNameOf } from '../jobs/stored-job.js';
+import { checkJobOptionNames, checkRepeatOptionNames } from '../names/option-names.js';
+import type { Untyped } from '../names/untyped.js';
 import {
   findScheduler,
   type JobSchedulerJson,
@@ -14,9 +15,8 @@ import {
   type Upsert,
   upsertScheduler,
 } from '../schedulers/schedulers.js';
-import { scheduleNameOf } from '../jobs/stored-job.js';
 import { recordsOf } from '../schedulers/stored-scheduler.js';
-import type { Untyped } from '../names/untyped.js';
+import { QueueMonitoring } from './queue-monitoring.js';
 
 /** The `settings` of a `Queue`. */
 export interface AdvancedRepeatOptions {

@@ -3,29 +3,29 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { allowProxies } from '../../internal/bind-members.js';
 import { finite } from '../../internal/options.js';
 import type { Records } from '../../state/index.js';
-import { addJobs, assertAddable } from '../jobs/add-jobs.js';
 import { deduplicationScope, JOBS_IN_TURN, removingJob } from '../connection/calls.js';
-import { delayJob, removeById } from '../jobs/change-job.js';
 import type { QueueBaseOptions } from '../connection/connection.js';
+import type { FinishedStatus, JobProgress, JobType } from '../connection/queue-binding.js';
+import { addJobs, assertAddable } from '../jobs/add-jobs.js';
+import { delayJob, removeById } from '../jobs/change-job.js';
 import { type JobEntry, hasEnded } from '../jobs/find-jobs.js';
 import { type DefaultJobOptions, type JobsOptions, withDeduplication } from '../jobs/job-options.js';
-import { loadJob } from './job.js';
 import { firstJobs } from '../jobs/list-jobs.js';
 import { obliterate } from '../jobs/obliterate.js';
+import { drain, applyToEach, removeJob, removeParentsOf } from '../jobs/remove-jobs.js';
+import { retryingJobs } from '../jobs/retry-jobs.js';
+import { digestOf, type SourceJob, storedJobOf } from '../jobs/stored-job.js';
+import { checkJobOptionNames } from '../names/option-names.js';
+import { rejectMembers, USE_MONITORING, warnOfUnused } from '../names/unsupported.js';
+import type { Untyped } from '../names/untyped.js';
+import { restoreNextJob } from '../schedulers/schedulers.js';
+import type { JobsAddedMetricAttributes } from '../telemetry/telemetry-types.js';
+import { QUEUE_CALLS, traceCalls } from '../telemetry/tracing.js';
+import { loadJob } from './job.js';
 import { Job } from './public-job.js';
 import { BASE_OPTIONS, type IoredisListener } from './queue-base.js';
 import { stateOf } from './queue-getters.js';
 import { type AdvancedRepeatOptions, QueueSchedulers } from './queue-schedulers.js';
-import { drain, applyToEach, removeJob, removeParentsOf } from '../jobs/remove-jobs.js';
-import { retryingJobs } from '../jobs/retry-jobs.js';
-import { restoreNextJob } from '../schedulers/schedulers.js';
-import type { FinishedStatus, JobProgress, JobType } from '../connection/queue-binding.js';
-import { digestOf, type SourceJob, storedJobOf } from '../jobs/stored-job.js';
-import type { JobsAddedMetricAttributes } from '../telemetry/telemetry-types.js';
-import { QUEUE_CALLS, traceCalls } from '../telemetry/tracing.js';
-import { checkJobOptionNames } from '../names/option-names.js';
-import { rejectMembers, USE_MONITORING, warnOfUnused } from '../names/unsupported.js';
-import type { Untyped } from '../names/untyped.js';
 
 /** The options of `Queue`. */
 export interface QueueOptions extends QueueBaseOptions {

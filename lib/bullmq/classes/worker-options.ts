@@ -2,13 +2,13 @@ import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
 import { finite, positive } from '../../internal/options.js';
 import { isBackend, type QueueBaseOptions } from '../connection/connection.js';
-import type { KeepJobs } from '../jobs/job-options.js';
-import type { Job } from './public-job.js';
-import { BASE_OPTIONS } from './queue-base.js';
-import type { RateLimiterOptions } from '../running/rate-window.js';
 import type { JobProgress } from '../connection/queue-binding.js';
+import type { KeepJobs } from '../jobs/job-options.js';
 import { warnOfUnused } from '../names/unsupported.js';
 import type { Untyped } from '../names/untyped.js';
+import type { RateLimiterOptions } from '../running/rate-window.js';
+import type { Job } from './public-job.js';
+import { BASE_OPTIONS } from './queue-base.js';
 
 /** Runs a job. It gets a `signal` only if it declares that parameter. */
 export type Processor<

@@ -14,14 +14,14 @@ import { settingsKey } from '../../internal/settings-key.js';
 import { backoffMs } from '../../internal/time.js';
 import { openQueueClient, type QueueClient } from '../../module/connect-queue.js';
 import type { QueueConnections } from '../../module/queue-module-options.js';
-import type { Patience } from './calls.js';
-import { EqualClients } from './equal-clients.js';
-import { warnOnce } from '../names/errors.js';
 import { announceRelease } from '../flows/flow-members.js';
 import { unsupported } from '../jobs/job-options.js';
-import { QueueBinding } from './queue-binding.js';
-import type { Telemetry } from '../telemetry/telemetry-types.js';
+import { warnOnce } from '../names/errors.js';
 import type { Untyped } from '../names/untyped.js';
+import type { Telemetry } from '../telemetry/telemetry-types.js';
+import type { Patience } from './calls.js';
+import { EqualClients } from './equal-clients.js';
+import { QueueBinding } from './queue-binding.js';
 
 /** Options of ioredis, with an optional `url`. */
 export interface RedisOptions {

@@ -17,10 +17,10 @@ import { uniqueText } from '../../internal/random.js';
 import type { QueueClient } from '../../module/connect-queue.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { Records, type RecordType } from '../../state/index.js';
-import { Calls, type Patience } from './calls.js';
+import type { SourceJob } from '../jobs/stored-job.js';
 import { EventPages, KEPT_MS } from '../running/event-pages.js';
 import { RateWindow } from '../running/rate-window.js';
-import type { SourceJob } from '../jobs/stored-job.js';
+import { Calls, type Patience } from './calls.js';
 
 /** The states in which a job has ended. */
 export type FinishedStatus = 'completed' | 'failed';

@@ -1,8 +1,8 @@
 import { importIoRedis, plainClient, type RedisClient } from '../../backends/redis/open-client.js';
 import type { RedisBackend } from '../../backends/redis/redis.backend.js';
+import { unsupported } from '../jobs/job-options.js';
 import { warnOnce } from '../names/errors.js';
 import { ConnectionClosedError } from '../names/helpers.js';
-import { unsupported } from '../jobs/job-options.js';
 import type { QueueBinding } from './queue-binding.js';
 
 /** Opens a separate connection, so that a program's commands cannot block those of its jobs. It resolves when that is ready. */

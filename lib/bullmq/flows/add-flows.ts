@@ -13,10 +13,10 @@ import {
 } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
-import { findJob, findNative } from '../jobs/find-jobs.js';
-import { unsupported } from '../jobs/job-options.js';
 import type { QueueBase } from '../classes/queue-base.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
+import { findJob, findNative } from '../jobs/find-jobs.js';
+import { unsupported } from '../jobs/job-options.js';
 import { applyToEach } from '../jobs/remove-jobs.js';
 import { keyOf, type Label } from '../jobs/stored-job.js';
 

@@ -4,8 +4,8 @@ import { Batches, batchIn, isRetried, MEMBER, memberIdOf, placeOf } from '../../
 import { Tracker } from '../../features/tracking/index.js';
 import { inParts } from '../../queue/index.js';
 import type { JobTemplate } from '../../state/index.js';
-import type { Keep } from '../jobs/job-options.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
+import type { Keep } from '../jobs/job-options.js';
 import { type Label, labelOf } from '../jobs/stored-job.js';
 
 type Member = { readonly nativeId: string; readonly label: Label };

@@ -2,10 +2,10 @@
 // Only then do the jobs leave their tree and their queues, which takes several requests.
 import { readChildren } from '../../features/batches/index.js';
 import { cancelTogether, stageOfStatus, Tracker, waitingRecord } from '../../features/tracking/index.js';
-import { findNative, type JobEntry } from '../jobs/find-jobs.js';
-import { findHeld, leaveTrees } from './flow-members.js';
 import { QueueBinding } from '../connection/queue-binding.js';
+import { findNative, type JobEntry } from '../jobs/find-jobs.js';
 import { deleteRecords, applyToEach, removeJob } from '../jobs/remove-jobs.js';
+import { findHeld, leaveTrees } from './flow-members.js';
 
 interface Found {
   readonly binding: QueueBinding;

@@ -18,6 +18,8 @@ import {
 } from '../../queue/index.js';
 import { ABSENT, type Hold } from '../../state/index.js';
 import { ADDING, CALL_BYTES, hasCause, isOutage, type Scope, SOME_JOBS } from '../connection/calls.js';
+import type { QueueBinding } from '../connection/queue-binding.js';
+import { reportsOf } from '../running/worker-report.js';
 import {
   type Adding,
   afterAdding,
@@ -28,9 +30,7 @@ import {
 } from './deduplication.js';
 import { findJob, findNative } from './find-jobs.js';
 import { type JobsOptions, keepOf, unsupported } from './job-options.js';
-import type { QueueBinding } from '../connection/queue-binding.js';
 import { digestOf, type StoredForm, storedJobOf } from './stored-job.js';
-import { reportsOf } from '../running/worker-report.js';
 
 const sizeOf = ({ size, options }: StoredForm): number => size + (options.metadata?.['bullmq']?.length ?? 0);
 /** The limits of one `pushMany()`. A character has at most three bytes. */

@@ -1,12 +1,12 @@
 import { DELAY_SECONDS, type JobBody, parseArgument } from '../../contract/index.js';
 import { jobIn } from '../../queue/index.js';
-import { ownedByScheduler } from '../names/errors.js';
-import { type JobEntry, findJob } from './find-jobs.js';
 import type { QueueBinding } from '../connection/queue-binding.js';
+import { announceRemoval, removeTree } from '../flows/remove-tree.js';
+import { ownedByScheduler } from '../names/errors.js';
+import { isNextJob } from '../schedulers/stored-scheduler.js';
+import { type JobEntry, findJob } from './find-jobs.js';
 import { shortRemovalOf } from './remove-by-status.js';
 import { removeJob } from './remove-jobs.js';
-import { announceRemoval, removeTree } from '../flows/remove-tree.js';
-import { isNextJob } from '../schedulers/stored-scheduler.js';
 
 /** Returns false if the job is active. */
 export async function removeById(

@@ -2,10 +2,10 @@ import type { NewJob, StoreOutcome } from '../../contract/index.js';
 import { RESERVED_MS } from '../../features/keys/index.js';
 import { randomText, uniqueText } from '../../internal/random.js';
 import { ABSENT, type Hold, type RecordView } from '../../state/index.js';
+import type { Original, QueueBinding } from '../connection/queue-binding.js';
 import { type JobEntry, findJob, hasEnded } from './find-jobs.js';
 import type { DeduplicationOptions } from './job-options.js';
 import { deleteJob } from './remove-jobs.js';
-import type { Original, QueueBinding } from '../connection/queue-binding.js';
 import { digestOf, type StoredForm } from './stored-job.js';
 
 /** A job on its way into the queue. */

@@ -14,9 +14,9 @@ import { isSameEnd, stateIn, type StatusView, timeOf } from '../../features/trac
 import { eachPage } from '../../internal/each-page.js';
 import { jobIn } from '../../queue/index.js';
 import { KEEP_ALL } from '../connection/connection.js';
+import type { JobState, QueueBinding } from '../connection/queue-binding.js';
 import { findHeld } from '../flows/flow-members.js';
 import { keepOf } from './job-options.js';
-import type { JobState, QueueBinding } from '../connection/queue-binding.js';
 import { keyOf, type Label, labelOf } from './stored-job.js';
 
 /** A stored job, from its queue, the failed jobs or its status. */

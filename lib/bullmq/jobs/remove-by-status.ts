@@ -14,9 +14,9 @@ import { hasOtherRecords, type JobRecord, stageOfStatus } from '../../features/t
 import { Batcher } from '../../internal/batcher.js';
 import { hashUniqueKey } from '../../queue/index.js';
 import { ignoreUnreadable } from '../../state/index.js';
+import type { QueueBinding } from '../connection/queue-binding.js';
 import { entryOfStatus, hasEnded, type JobEntry } from './find-jobs.js';
 import { keepOf } from './job-options.js';
-import type { QueueBinding } from '../connection/queue-binding.js';
 import { deleteRecords } from './remove-jobs.js';
 import { keyOf } from './stored-job.js';
 

@@ -14,6 +14,9 @@ import {
 import { Batchers } from '../../internal/batcher.js';
 import { EveryNth } from '../../internal/every-nth.js';
 import { newView } from '../../state/index.js';
+import type { FinishedStatus, JobState, QueueBinding } from '../connection/queue-binding.js';
+import { afterMember, leaveTrees, parentsOf } from '../flows/flow-members.js';
+import { isNextJob } from '../schedulers/stored-scheduler.js';
 import {
   type JobEntry,
   entryOfBody,
@@ -24,12 +27,9 @@ import {
   NATIVE_STATES,
   pagesOf,
 } from './find-jobs.js';
-import { afterMember, leaveTrees, parentsOf } from '../flows/flow-members.js';
 import type { Keep } from './job-options.js';
 import { countJobs, jobsInRange } from './list-jobs.js';
-import type { FinishedStatus, JobState, QueueBinding } from '../connection/queue-binding.js';
 import { digestOf, keyOf } from './stored-job.js';
-import { isNextJob } from '../schedulers/stored-scheduler.js';
 
 const AT_ONCE = 100;
 const MAX_TRIMMED = 5_000;

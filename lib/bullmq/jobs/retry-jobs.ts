@@ -12,11 +12,11 @@ import { Tracker, trackingFailedJobs, untilSettled } from '../../features/tracki
 import { backoffMs, sleep } from '../../internal/time.js';
 import { requestOf } from '../../queue/index.js';
 import { JOBS_IN_TURN, type Place } from '../connection/calls.js';
+import type { FinishedStatus, Notes, QueueBinding } from '../connection/queue-binding.js';
 import { deadLetters, type JobEntry, findNative, hasEnded, hasSameEnd } from './find-jobs.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
 import { firstJobs } from './list-jobs.js';
 import { deleteJob } from './remove-jobs.js';
-import type { FinishedStatus, Notes, QueueBinding } from '../connection/queue-binding.js';
 import { type SourceJob, storedJobOf } from './stored-job.js';
 
 /** The options of `job.retry()`. */

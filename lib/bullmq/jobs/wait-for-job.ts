@@ -1,15 +1,15 @@
 import { setDeadline } from '../../internal/deadline.js';
 import { sleep } from '../../internal/time.js';
 import { ignoreOutage } from '../../queue/index.js';
+import type { QueueBase } from '../classes/queue-base.js';
+import { QueueEvents, tooLarge } from '../classes/queue-events.js';
 import { oneJob } from '../connection/calls.js';
+import type { QueueBinding } from '../connection/queue-binding.js';
 import { missingJob } from '../names/errors.js';
+import type { Outcome } from '../running/event-pages.js';
 import { qualifiedId } from './add-jobs.js';
 import { findJob } from './find-jobs.js';
 import { unsupported } from './job-options.js';
-import type { Outcome } from '../running/event-pages.js';
-import type { QueueBase } from '../classes/queue-base.js';
-import { QueueEvents, tooLarge } from '../classes/queue-events.js';
-import type { QueueBinding } from '../connection/queue-binding.js';
 
 /** How long the outcome of a job that is gone may take to arrive. */
 const ARRIVAL_MS = 2_000;

@@ -1,10 +1,10 @@
 import type { FlowJob, FlowOpts } from '../classes/flow-producer.js';
-import type { JobsOptions } from '../jobs/job-options.js';
 import type { Job } from '../classes/job.js';
 import type { Queue } from '../classes/queue.js';
+import type { WorkerOptions } from '../classes/worker-options.js';
+import type { JobsOptions } from '../jobs/job-options.js';
 import type { JobSchedulerJson } from '../schedulers/schedulers.js';
 import type { Untyped } from './untyped.js';
-import type { WorkerOptions } from '../classes/worker-options.js';
 
 export type { RedisOptions as ClusterOptions } from '../connection/connection.js';
 export type { QueueBase as MinimalQueue } from '../classes/queue-base.js';

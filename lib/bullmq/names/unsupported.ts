@@ -1,5 +1,5 @@
-import { warnOnce } from './errors.js';
 import { unsupported } from '../jobs/job-options.js';
+import { warnOnce } from './errors.js';
 
 export const USE_MONITORING =
   'Use the dashboard, QueueAdmin or OpenTelemetry (docs/operations/observability.md).';

@@ -1,6 +1,6 @@
 import type { JobDelivery } from '../../jobs/index.js';
-import type { JobEntry } from '../jobs/find-jobs.js';
 import type { Notes, QueueBinding } from '../connection/queue-binding.js';
+import type { JobEntry } from '../jobs/find-jobs.js';
 
 /** What a job shares with its worker while the processor runs. */
 export interface Activity {

@@ -8,20 +8,20 @@ import {
   notSubscribed,
 } from '../../jobs/index.js';
 import { errorText, failureOf } from '../../queue/index.js';
-import type { Activity } from './activity.js';
-import { CALL_BYTES, UNORDERED } from '../connection/calls.js';
-import { isNamed, UnrecoverableError, warnOnce } from '../names/errors.js';
-import { type JobEntry, entryOfBody } from '../jobs/find-jobs.js';
 import { assertNoChildFailed, obstacleOf } from '../classes/flow-children.js';
-import type { AttemptEnd } from '../telemetry/job-meter.js';
-import { type Keep, keepOf, lastFitting, processors } from '../jobs/job-options.js';
 import { type Job, jobOf } from '../classes/job.js';
 import type { JobInstance } from '../classes/public-job.js';
 import type { QueueBase } from '../classes/queue-base.js';
-import { advanceScheduler } from '../schedulers/schedulers.js';
-import type { FinishedStatus, Notes, QueueBinding } from '../connection/queue-binding.js';
-import type { OpenSpan } from '../telemetry/tracing.js';
 import type { Processor, WorkerOptions } from '../classes/worker-options.js';
+import { CALL_BYTES, UNORDERED } from '../connection/calls.js';
+import type { FinishedStatus, Notes, QueueBinding } from '../connection/queue-binding.js';
+import { type JobEntry, entryOfBody } from '../jobs/find-jobs.js';
+import { type Keep, keepOf, lastFitting, processors } from '../jobs/job-options.js';
+import { isNamed, UnrecoverableError, warnOnce } from '../names/errors.js';
+import { advanceScheduler } from '../schedulers/schedulers.js';
+import type { AttemptEnd } from '../telemetry/job-meter.js';
+import type { OpenSpan } from '../telemetry/tracing.js';
+import type { Activity } from './activity.js';
 
 /** What an attempt needs of its `Worker`. */
 export type Owner = QueueBase & {

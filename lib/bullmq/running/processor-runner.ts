@@ -23,13 +23,13 @@ import {
 } from '../../queue/index.js';
 import type { Awaitable } from '../../state/index.js';
 import { checkedDelay, requeue } from '../../worker/delivery/verdict.js';
-import { addSuccessor } from '../jobs/add-jobs.js';
-import { Attempt, type Owner } from './attempt.js';
 import { jobOf } from '../classes/job.js';
-import { deleteRecords, Retention } from '../jobs/remove-jobs.js';
-import type { FinishedStatus, QueueBinding } from '../connection/queue-binding.js';
-import { classOf, digestOf } from '../jobs/stored-job.js';
 import type { Processor } from '../classes/worker-options.js';
+import type { FinishedStatus, QueueBinding } from '../connection/queue-binding.js';
+import { addSuccessor } from '../jobs/add-jobs.js';
+import { deleteRecords, Retention } from '../jobs/remove-jobs.js';
+import { classOf, digestOf } from '../jobs/stored-job.js';
+import { Attempt, type Owner } from './attempt.js';
 
 const ATTEMPT = new DeliveryData<Attempt>();
 const GLOBAL_RATE_MS = 2_000;

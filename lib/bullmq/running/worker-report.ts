@@ -3,10 +3,10 @@ import { hostname } from 'node:os';
 import { BULLMQ_QUEUES, MINUTE_MS, Monitoring } from '../../features/monitoring/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { type Feature, type HeldDelivery, ignoreOutage, type Verdict } from '../../queue/index.js';
-import { MetricsTime } from '../names/constants.js';
 import type { QueueBase } from '../classes/queue-base.js';
 import type { FinishedStatus, QueueBinding } from '../connection/queue-binding.js';
 import { SharedInterval } from '../connection/shared-interval.js';
+import { MetricsTime } from '../names/constants.js';
 
 /** `data` has the finished jobs of each minute, newest first. A minute is added when a job of a later one finishes. */
 export interface Metrics {

@@ -1,23 +1,23 @@
 // A job scheduler is a native schedule whose next job is pushed ahead: by the upsert, and then whenever a job starts.
 import { stateCursorOf } from '../../contract/index.js';
 import { latestOf, newestPlan, Scheduler, type ScheduleState } from '../../features/schedules/index.js';
+import * as schedules from '../../features/schedules/index.js';
 import { Tracker } from '../../features/tracking/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { eachPage } from '../../internal/each-page.js';
 import { checkPush, requestOf, templateOf } from '../../queue/index.js';
 import { CLOCK_TOLERANCE_MS, dueAtTime, type JobTemplate } from '../../state/index.js';
-import { warnOfCronDifference } from './cron-difference.js';
-import { type JobEntry, entryOfBody } from '../jobs/find-jobs.js';
-import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from '../jobs/job-options.js';
 import { type Job, jobOf } from '../classes/job.js';
 import type { QueueBase } from '../classes/queue-base.js';
-import { deleteRecords } from '../jobs/remove-jobs.js';
 import type { Notes, QueueBinding } from '../connection/queue-binding.js';
+import { type JobEntry, entryOfBody } from '../jobs/find-jobs.js';
+import type { JobSchedulerTemplateOptions, JobsOptions, RepeatOptions } from '../jobs/job-options.js';
+import { deleteRecords } from '../jobs/remove-jobs.js';
 import { withShownContext } from '../jobs/stored-context.js';
 import { labelOf, scheduleNameOf, storedJobOf } from '../jobs/stored-job.js';
-import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
-import * as schedules from '../../features/schedules/index.js';
 import type { Untyped } from '../names/untyped.js';
+import { warnOfCronDifference } from './cron-difference.js';
+import { recordsOf, type SourceScheduler, storedSchedulerOf } from './stored-scheduler.js';
 
 /** A job scheduler. Times are milliseconds since 1970. */
 export interface JobSchedulerJson<Data = Untyped> extends Omit<RepeatOptions, 'immediately'> {

@@ -1,8 +1,8 @@
 import { latestOf, type ScheduleOptions, Scheduler } from '../../features/schedules/index.js';
 import type { DefinedJob } from '../../jobs/index.js';
+import type { QueueBinding } from '../connection/queue-binding.js';
 import { type JobEntry, hasEnded } from '../jobs/find-jobs.js';
 import type { RepeatOptions } from '../jobs/job-options.js';
-import type { QueueBinding } from '../connection/queue-binding.js';
 import { withFittingContext } from '../jobs/stored-context.js';
 import { scheduleNameOf, type SourceJob, storedJobOf } from '../jobs/stored-job.js';
 

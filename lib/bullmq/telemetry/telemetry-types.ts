@@ -1,6 +1,6 @@
 // The types of BullMQ's option `telemetry`. The declarations of `bullmq-otel` import them by these names.
-import type { SpanKind } from '../names/constants.js';
 import type { JobsOptions } from '../jobs/job-options.js';
+import type { SpanKind } from '../names/constants.js';
 import type { Untyped } from '../names/untyped.js';
 
 /** An adapter for spans and metrics, such as `new BullMQOtel()`. */

@@ -1,10 +1,10 @@
 // The spans of the option `telemetry`. Dashboards select them by their names and attributes, so those are BullMQ's.
 import { errorText } from '../../queue/index.js';
+import type { JobsOptions } from '../jobs/job-options.js';
 import { SpanKind, TelemetryAttributes as Attribute } from '../names/constants.js';
 import { warnOnce } from '../names/errors.js';
-import type { JobsOptions } from '../jobs/job-options.js';
-import type { Attributes, ContextManager, Span, Telemetry } from './telemetry-types.js';
 import type { Untyped } from '../names/untyped.js';
+import type { Attributes, ContextManager, Span, Telemetry } from './telemetry-types.js';
 
 interface SpanStart {
   readonly operation: string;

@@ -1,8 +1,8 @@
 import type { QueueBinding } from '../../bullmq/connection/queue-binding.js';
 import { type CommandContext, CommandRefusedException } from '../command.js';
-import type { Source } from './import/source.js';
 import { Progress } from '../progress.js';
 import { formatJobs } from '../terminal.js';
+import type { Source } from './import/source.js';
 import type { TransferTally } from './transfer-tally.js';
 
 const MARK_MS = 30 * 86_400_000;

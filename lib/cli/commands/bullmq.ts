@@ -1,23 +1,23 @@
 import { QueueAdmin, QueueSchedules } from '../../api/index.js';
+import { RedisConnection } from '../../backends/redis/connection.js';
+import { redisLocation } from '../../backends/redis/location.js';
+import { REDIS_URL } from '../../backends/redis/redis-url.js';
 import type { RedisBackend } from '../../backends/redis/redis.backend.js';
+import { redisSettings } from '../../backends/redis/redis.options.js';
 import { QueueBinding } from '../../bullmq/connection/queue-binding.js';
 import { queueNameOf } from '../../bullmq/jobs/stored-job.js';
 import { hasStateStore, isName } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { checkOption, listOf, SECRET, SWITCH, TEXT } from '../../module/configuration/option.js';
 import type { QueueClient } from '../../module/connect-queue.js';
-import { RedisConnection } from '../../backends/redis/connection.js';
-import { redisLocation } from '../../backends/redis/location.js';
-import { REDIS_URL } from '../../backends/redis/redis-url.js';
-import { redisSettings } from '../../backends/redis/redis.options.js';
-import { command, type CommandContext } from '../command.js';
 import { QueueExport } from '../bullmq/export/queue-export.js';
 import { QueueImport } from '../bullmq/import/queue-import.js';
 import { Source } from '../bullmq/import/source.js';
 import { isBullmqReplaced } from '../bullmq/installed-bullmq.js';
+import { TransferTally } from '../bullmq/transfer-tally.js';
+import { command, type CommandContext } from '../command.js';
 import { formatLocation } from '../locations.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
-import { TransferTally } from '../bullmq/transfer-tally.js';
 import { printTallies } from '../transfer.js';
 
 const DIRECTIONS = [

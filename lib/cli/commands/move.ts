@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
-import { usageError } from '../../module/configuration/flags.js';
-import { hasOutboxRows } from '../../features/outbox/index.js';
 import type { Queue } from '../../api/index.js';
-import { noteWaitingJobs } from './steps.js';
+import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
+import { hasOutboxRows } from '../../features/outbox/index.js';
+import { usageError } from '../../module/configuration/flags.js';
+import { quoted } from '../../module/connections.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
 import { moveAllReady, moveListed } from '../move/move-jobs.js';
@@ -12,8 +12,8 @@ import { queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { printTallies } from '../transfer.js';
-import { quoted } from '../../module/connections.js';
 import { explainEmpty } from '../unsearched.js';
+import { noteWaitingJobs } from './steps.js';
 
 const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
 

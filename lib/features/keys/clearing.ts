@@ -9,8 +9,8 @@ import {
   type StatusView,
   type Tracker,
 } from '../tracking/index.js';
-import { hasNext, keyGroupOf, type KeyView, postponedUntil, type SentJob, withEnd } from './key-record.js';
 import type { KeyParts } from './key-entries.js';
+import { hasNext, keyGroupOf, type KeyView, postponedUntil, type SentJob, withEnd } from './key-record.js';
 import { ownerOf } from './ownership.js';
 
 /** Cancels the jobs that wait for a key, and those whose key would outlive their message. Returns how many waited. */

@@ -37,6 +37,7 @@ import { retriesWithKeys, takeKey } from './failed-jobs.js';
 import { FoundJob } from './found-job.js';
 import { Holders } from './holders.js';
 import { Intents } from './intents.js';
+import type { KeyParts } from './key-entries.js';
 import {
   clockRepaired,
   hasNext,
@@ -53,7 +54,6 @@ import {
   UNUSED_KEY,
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
-import type { KeyParts } from './key-entries.js';
 import { KeyedPush, type KeyPolicies } from './keyed-pushes.js';
 import { NextJobs } from './next-jobs.js';
 import { type Holder, jobToFind, type KeyRule } from './ownership.js';

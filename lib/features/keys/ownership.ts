@@ -1,6 +1,6 @@
 // Who has a unique key. Pushes, `find()`, retries and workers all decide that here, without I/O.
-import { clashes, jobIn, type NamedJob, type OnDuplicate } from '../../queue/index.js';
 import type { JobBody, QueueBackend, QueuedJob, StoredJob } from '../../contract/index.js';
+import { clashes, jobIn, type NamedJob, type OnDuplicate } from '../../queue/index.js';
 import type { Hold, Records, RecordView } from '../../state/index.js';
 import {
   claimLeftMs,

@@ -9,6 +9,7 @@ import {
   type StatusView,
   waitForWorker,
 } from '../tracking/index.js';
+import type { KeyParts } from './key-entries.js';
 import {
   delayedInBackend,
   hasNext,
@@ -19,7 +20,6 @@ import {
   sentJobOf,
   withSentAs,
 } from './key-record.js';
-import type { KeyParts } from './key-entries.js';
 
 const POLL_MS = 50;
 

@@ -50,8 +50,6 @@ import {
   waitingRecord,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
-import { LATE_MS, recordRemoval, repairTimers } from './removals.js';
-import type { Tracker } from './tracker.js';
 import {
   cancelled,
   cancelledByPurge,
@@ -65,6 +63,8 @@ import {
   stageOfStatus,
   undoingAgain,
 } from './job-status.js';
+import { LATE_MS, recordRemoval, repairTimers } from './removals.js';
+import type { Tracker } from './tracker.js';
 
 /** A cancellation with a condition, such as that of a child by its parent. */
 export interface Cancellation extends Pick<JobRecord, 'isSuspended'> {

@@ -22,8 +22,8 @@ import {
   timerPrefix,
 } from '../../state/index.js';
 import { keptFor, UNFINISHED_SECONDS } from './job-records.js';
-import type { Tracker } from './tracker.js';
 import { neverStored } from './job-status.js';
+import type { Tracker } from './tracker.js';
 
 const REMOVAL = { prefix: timerPrefix('removal'), schema: TEMPLATE };
 /** How late the request of a removal may reach its server. */

@@ -10,8 +10,6 @@ import {
 import { eachPage } from '../../internal/each-page.js';
 import { cancelUnclaimed, removeWithChain } from './cancellation.js';
 import { type JobRecord, type StatusView, trackedJobOf, waitingRecord } from './job-record.js';
-import { removeUntracked } from './removals.js';
-import type { Tracker } from './tracker.js';
 import {
   forgetting,
   hasFailedSince,
@@ -21,6 +19,8 @@ import {
   retryAnnounced,
   stageOfStatus,
 } from './job-status.js';
+import { removeUntracked } from './removals.js';
+import type { Tracker } from './tracker.js';
 import { waitForWorker } from './wait-for-worker.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;

@@ -4,10 +4,10 @@ import { JobDeclarationException, UnresolvableJobParameterException } from '../.
 import type { JobDefinition } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
 import { JobSteps } from '../job-steps.js';
+import { checkMethod, checkStepHelpers } from './check-method.js';
 import { durabilityWarnings } from './durability-warnings.js';
 import { type HandlerParameter, type MethodName, readHandlerParameters } from './handler-parameters.js';
 import { MethodPlan, onlyScopedSource } from './method-plan.js';
-import { checkMethod, checkStepHelpers } from './check-method.js';
 import {
   componentsOf,
   coreModuleOf,

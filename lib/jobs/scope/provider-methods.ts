@@ -4,8 +4,8 @@ import { callAlone, chunkHandler } from '../chunk-handler.js';
 import { assertChunkable } from '../job-definition.js';
 import type { JobDelivery } from '../job-delivery.js';
 import { type ProviderMark, providerMarks, titleOf } from '../provider-marks.js';
-import { type Callee, MethodPlan } from './method-plan.js';
 import { checkMethod } from './check-method.js';
+import { type Callee, MethodPlan } from './method-plan.js';
 import {
   componentsOf,
   coreModuleOf,

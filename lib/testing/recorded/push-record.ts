@@ -1,6 +1,6 @@
-import type { ChainStep, JobBody, NewJob, StoredBackoff, WireValue } from '../../contract/index.js';
 import type { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import type { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
+import type { ChainStep, JobBody, NewJob, StoredBackoff, WireValue } from '../../contract/index.js';
 import type { JobDefinition } from '../../jobs/index.js';
 
 /**

@@ -12,8 +12,8 @@ import { inCleanContext } from '../../internal/clean-context.js';
 import { sleep, unlessAborted, Wakeup } from '../../internal/time.js';
 import type { JobRegistry } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, ReserveResult, Verdict } from '../../queue/index.js';
-import { requeue, type RequeueOptions } from '../delivery/verdict.js';
 import type { Delivery } from '../delivery/delivery.js';
+import { requeue, type RequeueOptions } from '../delivery/verdict.js';
 import type { WorkerLog } from '../report/log.js';
 import { attemptWithCrashes, usedAllowance } from './crash-limit.js';
 import {

@@ -1,6 +1,6 @@
 import type { Argument, RedisConnection } from '../connection.js';
-import { runScript } from '../run-script.js';
 import type { RedisSettings } from '../redis.options.js';
+import { runScript } from '../run-script.js';
 import { STATE_SCRIPTS } from '../scripts.generated.js';
 import { isReply, translateError } from '../server-errors.js';
 

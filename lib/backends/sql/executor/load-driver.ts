@@ -1,6 +1,6 @@
 import { QueueUnavailableException } from '../../../contract/index.js';
-import { importDriver } from '../../import-driver.js';
 import { importPeer, requireThrough } from '../../../internal/peer.js';
+import { importDriver } from '../../import-driver.js';
 import type { ServerDriver } from '../database-url.js';
 import type { LoadedLibrary } from './connectors.js';
 import type { SqliteClass } from './sqlite.executor.js';

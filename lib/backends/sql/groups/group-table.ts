@@ -17,9 +17,9 @@ import {
   type SqlDialect,
 } from '../dialects/sql-dialect.js';
 import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
-import { inLockingTransaction } from '../transactions/own-transaction.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
+import { inLockingTransaction } from '../transactions/own-transaction.js';
 import {
   bounded,
   type Columns,

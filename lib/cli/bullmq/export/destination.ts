@@ -1,7 +1,7 @@
 import type * as BullMQ from 'bullmq';
 import { isReply, NoResponse, translated, withoutArguments } from '../../../backends/redis/server-errors.js';
-import { PRIORITY_LIMIT } from '../../../bullmq/jobs/job-options.js';
 import type { Job } from '../../../bullmq/classes/job.js';
+import { PRIORITY_LIMIT } from '../../../bullmq/jobs/job-options.js';
 import { within } from '../../../internal/deadline.js';
 import { storedOptionsOf } from '../import/convert.js';
 import type { Source } from '../import/source.js';

@@ -1,29 +1,29 @@
-import { addSuccessor } from '../../../bullmq/jobs/add-jobs.js';
-import { type JobEntry, entryOfBody, findJob, findNative } from '../../../bullmq/jobs/find-jobs.js';
-import { cronDifferenceOf, newerCronSyntaxOf } from '../../../bullmq/schedulers/cron-difference.js';
 import { Job, loadJob } from '../../../bullmq/classes/job.js';
 import type { QueueBase } from '../../../bullmq/classes/queue-base.js';
+import { addSuccessor } from '../../../bullmq/jobs/add-jobs.js';
+import { type JobEntry, entryOfBody, findJob, findNative } from '../../../bullmq/jobs/find-jobs.js';
 import { countJobs } from '../../../bullmq/jobs/list-jobs.js';
 import { removeJob } from '../../../bullmq/jobs/remove-jobs.js';
+import { digestOf, labelOf, scheduleNameOf } from '../../../bullmq/jobs/stored-job.js';
+import { reportsOf } from '../../../bullmq/running/worker-report.js';
+import { cronDifferenceOf, newerCronSyntaxOf } from '../../../bullmq/schedulers/cron-difference.js';
 import {
   type JobSchedulerJson,
   listSchedulers,
   removeScheduler,
 } from '../../../bullmq/schedulers/schedulers.js';
-import { digestOf, labelOf, scheduleNameOf } from '../../../bullmq/jobs/stored-job.js';
-import { reportsOf } from '../../../bullmq/running/worker-report.js';
 import type { BrowsingBackend, StoredJob } from '../../../contract/index.js';
 import { latestOf, newestPlan, Scheduler } from '../../../features/schedules/index.js';
 import { claimLeftMs } from '../../../features/tracking/index.js';
 import { installedVersion, isInRange } from '../../../internal/peer.js';
 import { jobIn } from '../../../queue/index.js';
 import { CommandRefusedException } from '../../command.js';
+import type { Progress } from '../../progress.js';
+import { listedPages } from '../../transfer.js';
 import { storedOptionsOf } from '../import/convert.js';
 import { importBullmq, isBullmq5Installed } from '../installed-bullmq.js';
-import type { Progress } from '../../progress.js';
 import { type Counts, QueueTransfer } from '../queue-transfer.js';
 import { type CopyResult, isStored } from '../transfer-tally.js';
-import { listedPages } from '../../transfer.js';
 import { type Copy, Destination, hashCommand } from './destination.js';
 import { requeueExpired } from './expired-leases.js';
 
