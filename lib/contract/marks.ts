@@ -8,7 +8,6 @@
 // | 2,001      | The message is a wake-up                              |
 //
 // The rest below a million is `postponedRounds`.
-import type { RawHeader } from './envelope.js';
 
 const MILLION = 1_000_000;
 const WAKE_UP = 2_001;
@@ -25,7 +24,7 @@ export interface Marks {
 }
 
 /** An unreadable header has no marks. */
-export function marksOf(header: RawHeader | undefined): Marks {
+export function marksOf(header: { readonly graceRounds?: unknown } | null | undefined): Marks {
   const stored = typeof header?.graceRounds === 'number' ? header.graceRounds : 0;
   const millions = Math.floor(stored / MILLION);
   const isUnstarted = millions > 0 && millions < WAKE_UP;
