@@ -43,10 +43,12 @@ async function boot(connections?: Connections) {
 async function bootFrom(variables: Record<string, string>) {
   for (const name of Object.keys(process.env))
     if (/^(QUEUE|DB|REDIS)_/.test(name)) vi.stubEnv(name, undefined);
-  // A state store that is reachable records the connection's stored name, which would clash with that of other tests.
-  const prefix = `test_${randomUUID().slice(0, 8)}`;
-  const prefixes = { QUEUE_PREFIX: prefix, QUEUE_STATE_PREFIX: prefix };
-  for (const [name, value] of Object.entries({ ...prefixes, ...variables })) vi.stubEnv(name, value);
+  for (const [name, value] of Object.entries(variables)) {
+    vi.stubEnv(name, value);
+    // A Redis that is running gets the connection's stored name, which would clash with that of other tests.
+    if (value === 'redis')
+      vi.stubEnv(name.replace(/CONNECTION$/, 'PREFIX'), `test_${randomUUID().slice(0, 8)}`);
+  }
   const app = await boot();
   onTestFinished(() => app.close());
   return (name: string) => app.get<Queue>(getQueueToken(name)).connection;
