@@ -104,8 +104,8 @@ export function knownOptions(
   return v.pipe(v.unknown(), check) as Schema<object>;
 }
 
-/** It can follow any other schema in a pipe. */
 export type OptionsSchema<Entries extends v.ObjectEntries> = v.GenericSchema<
+  // oxlint-disable-next-line typescript/no-explicit-any -- it can follow any other schema in a pipe
   any,
   v.InferOutput<v.ObjectSchema<Entries, undefined>>
 > & { readonly entries: Entries };
@@ -115,6 +115,6 @@ export function strictOptions<const Entries extends v.ObjectEntries>(
   entries: Entries,
   hints?: Hints,
 ): OptionsSchema<Entries> {
-  const values: v.GenericSchema<any> = v.object(entries);
+  const values = v.object(entries) as v.GenericSchema<object>;
   return { ...v.pipe(knownOptions(Object.keys(entries), hints), values), entries } as OptionsSchema<Entries>;
 }

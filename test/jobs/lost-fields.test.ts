@@ -146,22 +146,36 @@ describe('a field that is not an argument', () => {
     expect((await runJob(app, new Order())).error).toMatchObject(rejection('extra'));
   });
 
-  it('is rejected in the event of a queued listener', async () => {
+  function bootListenerOf(Event) {
+    class Receipts {
+      @OnQueuedEvent('paid', { types: [Event], sensitive: true })
+      send(_event: unknown): void {}
+    }
+    return boot([Receipts], { imports: [EventEmitterModule.forRoot(), KinetisQueueListenersModule] });
+  }
+
+  it('fails the boot if the event of a queued listener generates it', async () => {
     class Paid {
       readonly at = new Date();
 
       constructor(readonly id: number) {}
     }
-    class Receipts {
-      @OnQueuedEvent('paid', { types: [Paid], sensitive: true })
-      send(_event: Paid): void {}
-    }
-    const { app } = await boot([Receipts], {
-      imports: [EventEmitterModule.forRoot(), KinetisQueueListenersModule],
+    await expect(bootListenerOf(Paid)).rejects.toMatchObject({
+      ...rejection('"at"'),
+      code: 'JOB_DECLARATION',
     });
+  });
 
-    await expect(app.get(EventEmitter2).emitAsync('paid', new Paid(1))).rejects.toMatchObject(
-      rejection('"at"'),
+  it('is rejected if it was assigned to the event of a queued listener', async () => {
+    class Paid {
+      isTest = false;
+
+      constructor(readonly id: number) {}
+    }
+    const { app } = await bootListenerOf(Paid);
+    const event = Object.assign(new Paid(1), { isTest: true });
+    await expect(app.get(EventEmitter2).emitAsync('paid', event)).rejects.toMatchObject(
+      rejection('"isTest"'),
     );
   });
 });

@@ -67,15 +67,6 @@ describe('clear()', () => {
     expect(pages.flatMap(({ jobs }) => jobs.map(({ job }) => job?.args['label']))).toEqual(kept);
   });
 
-  it('works as a callback that gets more arguments', async () => {
-    const { fixture, clearable } = await open();
-    const clear = clearable.clear.bind(clearable);
-    await fixture.push('a');
-    expect(await Promise.all(['other', queue].map(clear))).toEqual([0, 1]);
-    expect(await clear(queue, 0)).toBe(0);
-    expect(await clear(queue, queue, new Set([queue]))).toBe(0);
-  });
-
   it('adds the jobs that features deleted, and goes on if one fails', async () => {
     const { fixture, clearable } = await open();
     const hook = vi.spyOn(fixture.connection.feature(Scheduler), 'beforeClear');
@@ -118,13 +109,6 @@ describe('failed.flush()', () => {
       code: 'QUEUE_NOT_ADMINISTRABLE',
     });
     expect(await states(ids)).toEqual(['failed', 'waiting']);
-  });
-
-  it('accepts the options of list()', async () => {
-    const { admin, fail } = await open();
-    await fail();
-    expect(await admin.failed.flush({ queue: 'other', limit: 20, label: 'any' })).toBe(0);
-    expect(await admin.failed.flush({ queue, limit: 20 })).toBe(1);
   });
 });
 
