@@ -1,5 +1,6 @@
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { FlowProducer, Queue, Worker } from '../../lib/bullmq.js';
+import { StoredNames } from '../../lib/features/stored-names/index.js';
 import { memory } from '../../lib/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
@@ -9,6 +10,12 @@ import { waitFor } from '../support/eventually.js';
 
 const url = 'postgres://127.0.0.1/shop';
 const retryStrategy = () => 1;
+
+// A stored name that reached a running Redis would clash with that of other tests.
+beforeEach(() => {
+  const recording = vi.spyOn(StoredNames.prototype, 'startRecording').mockReturnValue();
+  return () => recording.mockRestore();
+});
 
 /** A queue connects on its first call, so no server is needed. */
 function clientOf(connection) {

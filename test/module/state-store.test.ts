@@ -1,5 +1,4 @@
 import { Test } from '@nestjs/testing';
-import { randomUUID } from 'node:crypto';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import {
   type BackendFactory,
@@ -32,7 +31,7 @@ class Answer {
   }
 }
 
-/** No test here needs a server, because a backend connects on first use. */
+/** No test here contacts a server, because a backend connects on first use. */
 async function boot(connections?: Connections) {
   const imports = [connections ? KinetisQueueModule.forRoot({ connections }) : KinetisQueueModule.forRoot()];
   const app = await Test.createTestingModule({ imports }).compile();
@@ -43,12 +42,8 @@ async function boot(connections?: Connections) {
 async function bootFrom(variables: Record<string, string>) {
   for (const name of Object.keys(process.env))
     if (/^(QUEUE|DB|REDIS)_/.test(name)) vi.stubEnv(name, undefined);
-  for (const [name, value] of Object.entries(variables)) {
-    vi.stubEnv(name, value);
-    // A Redis that is running gets the connection's stored name, which would clash with that of other tests.
-    if (value === 'redis')
-      vi.stubEnv(name.replace(/CONNECTION$/, 'PREFIX'), `test_${randomUUID().slice(0, 8)}`);
-  }
+  if (variables['QUEUE_CONNECTION'] === 'sql') vi.stubEnv('DATABASE_URL', 'sqlite::memory:');
+  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
   const app = await boot();
   onTestFinished(() => app.close());
   return (name: string) => app.get<Queue>(getQueueToken(name)).connection;
