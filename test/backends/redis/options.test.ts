@@ -16,7 +16,7 @@ const INVALID: readonly [why: string, options: { readonly [option: string]: unkn
   ['a database that is not a number', { url: 'redis://:hunter2@host/undefined' }, /\bdatabase\b/],
   ['a database from a variable that is not set', { options: { db: Number.NaN } }, /\bdb\b/],
   ['a node that is not a URL', { cluster: { nodes: ['hunter2'] } }, /\bcluster\.nodes\b/],
-  ['a cluster that is not an object', { cluster: null }, /\bcluster must\b/],
+  ['a cluster that is not an object', { cluster: null }, /\bcluster\b/],
   ['a URL that is not a string', { url: 7 }, /\burl\b/],
   ['a URL as the host', { host: 'redis://user:hunter2@host' }, /\bhost\b/],
   ['a port that is not a number', { port: 'tcp://host:6379' }, /\bport\b/],

@@ -234,10 +234,8 @@ describe('the option', { tags: ['fast'] }, () => {
     expect(() => connectionOf(env)).toThrow('QUEUE_INBOX');
   });
 
-  test('gets advice on another backend', async () => {
-    const warn = vi.fn();
-    await memory({ inbox: true })({ ...testBackendContext(), warn });
-    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('SQL'));
+  test('is rejected on another backend, with advice', () => {
+    expect(() => memory({ inbox: true })).toThrow('SQL');
   });
 });
 
