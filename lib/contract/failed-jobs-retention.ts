@@ -1,7 +1,6 @@
 import * as v from 'valibot';
-import { type EntriesOf, must, parseOptions, type Schema, strictOptions } from '../internal/options.js';
+import { type EntriesOf, must, type Schema, strictOptions } from '../internal/options.js';
 import { byQueue, MAX_DELAY_SECONDS } from './checks.js';
-import { QueueConfigurationException } from './exceptions.js';
 
 /**
  * How long the failed jobs of each queue are kept. The first limit that is reached applies. With `false`, a job that fails
@@ -49,9 +48,9 @@ function falseOr<Limits extends v.GenericSchema>(limits: Limits) {
   );
 }
 
-const retentionWith = (defaultCount: number) =>
+const retentionWith = (defaultCount: number, defaultAgeSeconds: number) =>
   strictOptions({
-    maxAgeSeconds: v.optional(MAX_AGE, 30 * 24 * 3_600),
+    maxAgeSeconds: v.optional(MAX_AGE, defaultAgeSeconds),
     maxCount: v.optional(MAX_COUNT, defaultCount),
     queues: v.optional(
       byQueue(
@@ -69,9 +68,12 @@ function storable(maxAgeSeconds: number, maxCount: number): FailedJobsRetention 
 }
 
 /** The `failedJobs` option of a backend. Its output is null when no failed jobs are kept. */
-export function failedJobsOption(defaultCount: number): Schema<FailedJobsRetention | null> {
+export function failedJobsOption(
+  defaultCount: number,
+  defaultAgeSeconds = 30 * 24 * 3_600,
+): Schema<FailedJobsRetention | null> {
   return v.pipe(
-    v.optional(falseOr(retentionWith(defaultCount)), {}),
+    v.optional(falseOr(retentionWith(defaultCount, defaultAgeSeconds)), {}),
     v.transform((limits) => {
       if (limits === false) return null;
       const { maxAgeSeconds, maxCount, queues } = limits;
@@ -87,15 +89,6 @@ export function failedJobsOption(defaultCount: number): Schema<FailedJobsRetenti
 
 /** The `failedJobs` option of a durable backend. No number of failures deletes a job. */
 export const FAILED_JOBS = failedJobsOption(Infinity);
-
-/** Validates the `failedJobs` option. `what` begins the error message, such as "memory()". */
-export function failedJobsRetention(
-  option: FailedJobsOption | undefined,
-  what: string,
-): FailedJobsRetention | null {
-  const schema = v.object({ failedJobs: FAILED_JOBS });
-  return parseOptions(what, schema, { failedJobs: option }, QueueConfigurationException).failedJobs;
-}
 
 const WARNING_INTERVAL_MS = 60_000;
 

@@ -2,9 +2,8 @@ import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import * as v from 'valibot';
 import {
   checkMissingServer,
-  FAILED_JOBS,
   type FailedJobsOption,
-  failedJobsRetention,
+  failedJobsOption,
   backendOptions,
   type OwnEntriesOf,
   type FeatureOptions,
@@ -105,19 +104,10 @@ const MAX_PRIORITY = must(
 );
 
 /** Like the option of other backends, but it also accepts `true`, and has no limits by default. */
-const DEAD_LETTERS = v.lazy((input) =>
-  v.pipe(
-    input === true ? v.unknown() : FAILED_JOBS,
-    v.transform(() => {
-      if (input === false) return null;
-      const {
-        maxAgeSeconds = Infinity,
-        maxCount = Infinity,
-        queues = {},
-      } = input as Exclude<FailedJobsOption, false>;
-      return failedJobsRetention({ maxAgeSeconds, maxCount, queues }, 'rabbitmq()');
-    }),
-  ),
+const DEAD_LETTERS = v.pipe(
+  v.unknown(),
+  v.transform((input): unknown => (input === true ? {} : input)),
+  failedJobsOption(Infinity, Infinity),
 );
 
 export const RABBITMQ_OPTIONS = backendOptions({

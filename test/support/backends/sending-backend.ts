@@ -1,9 +1,10 @@
+import * as v from 'valibot';
 import { MemoryBackend } from '../../../lib/backends/memory/memory-backend.js';
 import {
   type ConsumeOptions,
   type ConsumingBackend,
   type Consumption,
-  failedJobsRetention,
+  FAILED_JOBS,
   type ReservedItem,
 } from '../../../lib/contract/index.js';
 import { LimitedBackend } from '../limited/limited-backend.js';
@@ -20,7 +21,7 @@ export interface SeenConsumer {
 /** A push-based backend with scripted responses. */
 export class SendingBackend extends ScriptedBackend implements ConsumingBackend {
   override readonly inner = new LimitedBackend(
-    new MemoryBackend(90, { now: () => Date.now() }, failedJobsRetention(undefined, 'sending')),
+    new MemoryBackend(90, { now: () => Date.now() }, v.parse(FAILED_JOBS, undefined)),
     rabbitmqProfile.capabilities,
     rabbitmqProfile,
   );

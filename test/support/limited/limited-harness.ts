@@ -1,6 +1,7 @@
+import * as v from 'valibot';
 import { randomBytes } from 'node:crypto';
 import { MEMORY_CAPABILITIES, MemoryBackend } from '../../../lib/backends/memory/memory-backend.js';
-import { failedJobsRetention } from '../../../lib/contract/index.js';
+import { FAILED_JOBS } from '../../../lib/contract/index.js';
 import {
   type ConformanceHarness,
   type Facility,
@@ -46,7 +47,7 @@ export function limitedHarness(profile: Profile, options: LimitedHarnessOptions 
     quietMs: 250,
     async open({ leaseSeconds }) {
       let now = Date.now();
-      const retention = failedJobsRetention(capabilities.failedJobs === 'no' ? false : undefined, 'limited');
+      const retention = v.parse(FAILED_JOBS, capabilities.failedJobs === 'no' ? false : undefined);
       const memory = new MemoryBackend(leaseSeconds, { now: () => now }, retention);
       const backend = new Backend(memory, capabilities, profile);
       return {
