@@ -1,6 +1,5 @@
-import { integer } from '../internal/options.js';
 import type { GrantedClaim } from './built-in/reserve-claims.js';
-import { isName, MAX_ATTEMPTS, MAX_PRIORITY, MIN_PRIORITY, NAME, parseArgument, PRIORITY } from './checks.js';
+import { isName, NAME, parseArgument } from './checks.js';
 import type { JobBody, JobHeader, WireObject, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
 
@@ -43,7 +42,8 @@ export class QueuedJob {
   declare openedArgs?: WireObject;
 
   constructor(fields: QueuedJobFields) {
-    assertValid(fields);
+    // The decoder has checked the other fields. This runs for every delivery, so the schema only throws the error.
+    if (!isName(fields.queue)) parseArgument('QueuedJob: queue', NAME, fields.queue);
     this.queue = fields.queue;
     this.handle = fields.handle;
     this.header = fields.header;
@@ -98,23 +98,4 @@ export class QueuedJob {
   get metadata(): { readonly [key: string]: string } {
     return this.body.metadata;
   }
-}
-
-/** This runs for every delivery, so a schema is used only to throw the error. */
-function assertValid({
-  queue,
-  header: { attempts, priority },
-  body: { maxAttempts },
-}: QueuedJobFields): void {
-  if (!isName(queue)) parseArgument('QueuedJob: queue', NAME, queue);
-  if (maxAttempts !== null && !isCount(maxAttempts))
-    parseArgument('QueuedJob: maxAttempts', MAX_ATTEMPTS, maxAttempts);
-  if (!Number.isInteger(priority) || priority < MIN_PRIORITY || priority > MAX_PRIORITY) {
-    parseArgument('QueuedJob: priority', PRIORITY, priority);
-  }
-  if (!isCount(attempts)) parseArgument('QueuedJob: attempts', integer(0), attempts);
-}
-
-function isCount(value: number): boolean {
-  return Number.isSafeInteger(value) && value >= 0;
 }

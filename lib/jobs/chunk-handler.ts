@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
-import { type EntriesOf, finite, integer, parseOptions, strictOptions } from '../internal/options.js';
+import { type EntriesOf, finite, integer, strictOptions } from '../internal/options.js';
 import { adviceFor } from './bullmq-advice.js';
 import type { ChunkHandler } from './delivery-scope.js';
 import { isGenerator } from './generators.js';
@@ -38,18 +38,17 @@ export const CHUNK_OPTIONS = strictOptions(
   { adviceFor },
 );
 
-/**
- * Wraps a function that handles chunks. `subject` names it in error messages, such as "Indexer.index()".
- *
- * @throws JobDeclarationException if an option is invalid
- */
+/** `ChunkOptions` with their defaults. */
+export type ChunkSettings = v.InferOutput<typeof CHUNK_OPTIONS>;
+
+/** Wraps a function that handles chunks. `subject` names it in error messages, such as "Indexer.index()". */
 export function chunkHandler<J extends object>(
   subject: string,
-  options: ChunkOptions,
+  settings: ChunkSettings,
   handle: (jobs: J[], deliveries: JobDelivery[]) => unknown,
 ): ChunkHandler {
   return {
-    ...parseOptions(`${subject}: chunk`, CHUNK_OPTIONS, options, JobDeclarationException),
+    ...settings,
     async call(jobs, deliveries) {
       try {
         const given = [...jobs] as J[];

@@ -1,7 +1,7 @@
 import { JobDeclarationException } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { DeclarationMismatch } from './arguments/arg.decorator.js';
-import type { ChunkOptions } from './chunk-handler.js';
+import type { ChunkSettings } from './chunk-handler.js';
 import {
   type AnyJobClass,
   type JobDefinition,
@@ -41,7 +41,7 @@ export interface ProviderMark {
   readonly definition: JobDefinition;
   readonly key: string | symbol;
   readonly role: 'handle' | 'failed';
-  readonly chunk?: ChunkOptions | undefined;
+  readonly chunk?: ChunkSettings | undefined;
 }
 
 const MARKS = 'kinetis-queue:provider-methods';

@@ -284,15 +284,13 @@ export class QueueConnection implements ObservedConnection {
     return this.#receiver.wait(queues, options, hesitationMs);
   }
 
-  /** Subscribes to one queue of a backend that has `pushDelivery`. */
+  /** Subscribes to one queue of a backend that has `pushDelivery`. The caller has validated the arguments. */
   async consume(queue: string, options: ConsumerOptions): Promise<Consumption> {
     if (!canConsume(this.backend)) {
       throw new QueueNotConsumableException(
         `consume(): ${this.description} does not push deliveries to consumers. Use reserve() or pop().`,
       );
     }
-    parseArgument('consume(): queue', NAME, queue);
-    parseArgument('consume(): prefetch', LIMIT, options.prefetch);
     return this.#receiver.consume(this.backend, queue, options);
   }
 

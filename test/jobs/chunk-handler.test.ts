@@ -1,13 +1,13 @@
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
-import { JobDeclarationException } from '../../lib/index.js';
+import { defineJob, JobDeclarationException, JobHandler } from '../../lib/index.js';
 import { chunkHandler } from '../../lib/jobs/index.js';
 
 const error = new Error('down');
 const fulfilled = (value?: unknown) => ({ status: 'fulfilled', value });
 const rejected = (reason: unknown) => ({ status: 'rejected', reason });
 const call = (handle: (jobs: object[]) => unknown) =>
-  chunkHandler('index()', { size: 2 }, handle).call([{ id: 1 }, { id: 2 }], []);
+  chunkHandler('index()', { size: 2, waitSeconds: 1 }, handle).call([{ id: 1 }, { id: 2 }], []);
 
 test('returning nothing succeeds for every job, even if the handler empties its array', async () => {
   expect(await call((jobs) => void jobs.splice(0))).toEqual([fulfilled(), fulfilled()]);
@@ -62,6 +62,7 @@ test.for([
   { size: 1, waitSeconds: -1 },
   { size: 1, waitSeconds: 61 },
   { size: 1, wait: 1 },
-])('the options %o are rejected', (options) =>
-  expect(() => chunkHandler('index()', options, () => {})).toThrow(JobDeclarationException),
-);
+])('the options %o are rejected', (options) => {
+  const decorate = JobHandler(defineJob('index'), { chunk: options as never });
+  expect(() => decorate({ index() {} }, 'index', {} as never)).toThrow(JobDeclarationException);
+});

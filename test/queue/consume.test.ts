@@ -95,9 +95,5 @@ test('an error of the opening is its own, and nothing is reported alongside it',
   const ends: Error[] = [];
   const options = { prefetch: 1, take: () => undefined, ended: (error: Error) => ends.push(error) };
   await expect(fixture.connection.consume('default', options)).rejects.toBe(refused);
-  await expect(fixture.connection.consume('no name', options)).rejects.toThrow(InvalidQueueArgumentException);
-  await expect(fixture.connection.consume('default', { ...options, prefetch: 0 })).rejects.toThrow(
-    /prefetch/,
-  );
   expect(ends).toEqual([]);
 });

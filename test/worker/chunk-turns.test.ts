@@ -121,7 +121,7 @@ describe.runIf(isTested('memory'))('the chunks of many tenants', () => {
   it('do not exceed the job limit of the run', async () => {
     const [{ jobs }, Job] = [await memoryServers(), newJob()];
     const fixture = new WorkerFixture(jobs, [Job]);
-    const handler = chunkHandler('count()', { size: 10 }, () => undefined);
+    const handler = chunkHandler('count()', { size: 10, waitSeconds: 1 }, () => undefined);
     const scopes = { ...fixture.scopes(), chunkHandlers: new Map([[jobDefinition(Job), handler]]) };
     fixture.scopes = () => scopes;
     await fixture.queue.pushMany(
