@@ -31,7 +31,6 @@ import {
   settingOf,
   type StoreOutcome,
   TIMEOUT_SECONDS,
-  type WaitOptions,
   type WatchingWorker,
 } from '../contract/index.js';
 import { Keyring } from '../encryption/index.js';
@@ -44,13 +43,7 @@ import { Chains } from './chains.js';
 import { EvictionGuard } from './eviction-guard.js';
 import type { Feature, JobEnd, KeyedWriter, ParkedJobs } from './feature.js';
 import { type CommitOptions, Pusher, type PusherOptions, type Staging, type WaitingJobs } from './pusher.js';
-import {
-  type ConsumerOptions,
-  type PollOptions,
-  type PollResult,
-  Receiver,
-  type ReserveResult,
-} from './receiver.js';
+import { type ConsumerOptions, Receiver, type ReserveResult } from './receiver.js';
 import { Settler } from './settler.js';
 import { TelemetryGuard } from './telemetry.js';
 import type { VisibleTransactions } from './visible-transactions.js';
@@ -88,6 +81,8 @@ export class QueueConnection implements ObservedConnection {
   readonly telemetry: TelemetryGuard;
   readonly features: readonly Feature[];
   readonly pusher: Pusher;
+  /** It does not validate its arguments. */
+  readonly receiver: Receiver;
   readonly settler: Settler;
   readonly eviction: EvictionGuard;
   readonly settings: FeatureSettings;
@@ -109,7 +104,6 @@ export class QueueConnection implements ObservedConnection {
   readonly stagingQueues = new Set<string>();
   /** The running workers of this connection. */
   readonly workers: Set<WatchingWorker>;
-  readonly #receiver: Receiver;
   readonly #warned = new Set<string>();
   #state: StateClient | null = null;
   #linked: readonly QueueConnection[] = [this];
@@ -141,7 +135,7 @@ export class QueueConnection implements ObservedConnection {
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
     this.pusher = new Pusher(this, this.telemetry, pushHooks, options);
     this.settler = new Settler(this, chains);
-    this.#receiver = new Receiver(backend, this.keyring, (message) => reporter.warn(message));
+    this.receiver = new Receiver(backend, this.keyring, (message) => reporter.warn(message));
   }
 
   get driver(): string {
@@ -201,7 +195,7 @@ export class QueueConnection implements ObservedConnection {
       `The connection "${this.name}" was closed while a caller waited for a job or a batch, which is not affected.`,
     );
     this.#state?.close(reason);
-    this.#receiver.rejectPops(reason);
+    this.receiver.rejectPops(reason);
   }
 
   /** Call this before any backend closes, because a feature may still write to another connection. */
@@ -275,15 +269,6 @@ export class QueueConnection implements ObservedConnection {
     );
   }
 
-  /** Polls for the next deliveries. The caller has validated the arguments. */
-  next(queues: readonly string[], options: PollOptions): Promise<PollResult> {
-    return this.#receiver.poll(queues, options);
-  }
-
-  wait(queues: readonly string[], options: WaitOptions, hesitationMs?: () => number): Promise<PollResult> {
-    return this.#receiver.wait(queues, options, hesitationMs);
-  }
-
   /** Subscribes to one queue of a backend that has `pushDelivery`. The caller has validated the arguments. */
   async consume(queue: string, options: ConsumerOptions): Promise<Consumption> {
     if (!canConsume(this.backend)) {
@@ -291,7 +276,7 @@ export class QueueConnection implements ObservedConnection {
         `consume(): ${this.description} does not push deliveries to consumers. Use reserve() or pop().`,
       );
     }
-    return this.#receiver.consume(this.backend, queue, options);
+    return this.receiver.consume(this.backend, queue, options);
   }
 
   /** See `QueueConsumer.reserve()`. */
@@ -300,7 +285,7 @@ export class QueueConnection implements ObservedConnection {
     parseArgument('reserve(): queues', QUEUE_NAMES, queues);
     parseArgument('reserve(): limit', LIMIT, limit);
     if (queues.length === 0) return [];
-    return this.#receiver.reserve(queues, limit);
+    return this.receiver.reserve(queues, limit);
   }
 
   /** See `QueueConsumer.pop()`. */
@@ -310,7 +295,7 @@ export class QueueConnection implements ObservedConnection {
     signal: AbortSignal,
   ): Promise<QueuedJob | null> {
     const timeoutMs = this.checkPoll('pop()', timeoutSeconds, queues);
-    const item = await this.#receiver.pop(queues, timeoutMs, signal);
+    const item = await this.receiver.pop(queues, timeoutMs, signal);
     if (item === null || item instanceof QueuedJob) return item;
     // If a malformed item could not be removed, the server's error is the more urgent one.
     throw item instanceof MalformedJobSettledException ? (item.settlementError ?? item) : item;

@@ -212,7 +212,7 @@ export class QueueWorker {
       signal: this.#stopping.signal,
       beforeFetch: this.#watchdog.beforeFetch,
     };
-    const { items, requestedAt } = await connection.next(
+    const { items, requestedAt } = await connection.receiver.poll(
       queues,
       takesTurns ? { ...poll, reserveOrder: this.#order } : poll,
     );

@@ -279,7 +279,7 @@ export class Consumers {
     }
     const size = this.#pollSize(source);
     const result = await source.fetch(size, (limit) =>
-      connection.next([source.name], { limit, timeoutMs: 0, signal }),
+      connection.receiver.poll([source.name], { limit, timeoutMs: 0, signal }),
     );
     if (result === null) return false;
     const count = result.items.length;

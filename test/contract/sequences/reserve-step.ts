@@ -36,7 +36,7 @@ async function take(
   const results: ReserveResult[] = [];
   while (results.length < expected) {
     const look = { limit: limit - results.length, timeoutMs: world.waitMs, signal: NEVER };
-    const { items: found } = await connection.next(queues, look);
+    const { items: found } = await connection.receiver.poll(queues, look);
     if (found.length === 0) break;
     results.push(...found);
   }

@@ -119,7 +119,7 @@ describeOnEachSite('debounce', (servers) => {
     cancelled: (id) => producer.queue.job(id).cancel(),
     /** Takes the message away behind the back of the state store, as `clear()` and a purge do. */
     async purged() {
-      const { items } = await producer.connection.next([queue], {
+      const { items } = await producer.connection.receiver.poll([queue], {
         limit: 1,
         timeoutMs: 20_000,
         signal: new AbortController().signal,
