@@ -17,10 +17,8 @@ export interface DeliveryScope {
    * constructor or of the application's ContextIdStrategy. It never throws synchronously.
    */
   handle(job: object): Promise<unknown>;
-  /** Whether `failed()` has a method to call. */
-  readonly handlesFailure?: boolean | undefined;
-  /** Like `handle()`, for the job's `@OnJobFailed()` method. It does nothing if the job has none. */
-  failed?(job: object, error: unknown): Promise<void>;
+  /** Like `handle()`, for the job's `@OnJobFailed()` method. It is undefined if the job has none. */
+  readonly failed?: ((job: object, error: unknown) => Promise<void>) | undefined;
   /** Returns the singleton, the tenant's instance or this delivery's instance. It rejects after `dispose()`. */
   resolve(provider: ProviderRef): Promise<object>;
   /**

@@ -81,6 +81,7 @@ export class FunctionHandlers implements DeliveryScopes {
 
   open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope {
     const functions = this.#functions.get(definition);
+    const onFailed = functions?.onFailed;
     return {
       handle: async (job) => {
         if (functions === undefined)
@@ -90,8 +91,7 @@ export class FunctionHandlers implements DeliveryScopes {
           ? handlerResult(functions.handle(job, delivery), delivery)
           : callAlone(chunk, job, delivery);
       },
-      handlesFailure: functions?.onFailed !== undefined,
-      failed: async (job, error) => failureHandled(functions?.onFailed?.(job, error, delivery), delivery),
+      failed: onFailed && (async (job, error) => failureHandled(onFailed(job, error, delivery), delivery)),
       resolve: ({ name }) => Promise.reject(new TypeError(`Internal error: there is no provider ${name}.`)),
       dispose: async () => undefined,
     };

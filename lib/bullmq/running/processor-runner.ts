@@ -178,8 +178,7 @@ export class ProcessorRunner implements Feature, DeliveryScopes {
         isNative
           ? this.#runNative(attempt as Attempt, scope as DeliveryScope, job)
           : (attempt as Attempt).run(this.options.processor, (job as DefinedJob).data),
-      handlesFailure: scope?.handlesFailure,
-      failed: async (job, error) => scope?.failed?.(job, error),
+      failed: scope?.failed,
       resolve: (provider) => (scope as DeliveryScope).resolve(provider),
       dispose: () => {
         this.#unsettled -= 1;

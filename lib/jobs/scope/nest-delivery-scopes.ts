@@ -151,15 +151,13 @@ class NestDeliveryScope implements DeliveryScope {
     }
   }
 
-  get handlesFailure(): boolean {
-    return this.#plans.failed !== undefined;
-  }
-
-  async failed(job: object, error: unknown): Promise<void> {
+  get failed(): DeliveryScope['failed'] {
     const plan = this.#plans.failed;
-    if (plan === undefined) return;
-    const args = await this.#argumentsOf(plan);
-    await failureHandled(plan.callee.call(job, args, error), this.#delivery);
+    if (plan === undefined) return undefined;
+    return async (job, error) => {
+      const args = await this.#argumentsOf(plan);
+      await failureHandled(plan.callee.call(job, args, error), this.#delivery);
+    };
   }
 
   async resolve(provider: ProviderRef): Promise<object> {

@@ -218,8 +218,7 @@ class OutcomeWatch implements Feature {
   #withinScope(scope: DeliveryScope): DeliveryScope {
     return {
       handle: (job) => scope.handle(job),
-      handlesFailure: scope.handlesFailure,
-      failed: async (job, error) => scope.failed?.(job, error),
+      failed: scope.failed,
       resolve: async (provider) => (provider === this.#ref ? this : scope.resolve(provider)),
       dispose: () => scope.dispose(),
     };

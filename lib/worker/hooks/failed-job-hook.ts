@@ -19,8 +19,7 @@ export function failedJobHook(log: WorkerLog): Feature {
   return {
     afterSettle(delivery, verdict) {
       const { definition } = delivery;
-      if (verdict.action !== 'fail' || definition === null || !delivery.scope?.handlesFailure)
-        return undefined;
+      if (verdict.action !== 'fail' || definition === null || !delivery.scope?.failed) return undefined;
       return delivery.withinSpan(() => call(delivery, definition, verdict.error));
     },
   };
