@@ -21,8 +21,6 @@ import {
 } from '../internal/options.js';
 import { adviceFor } from './bullmq-advice.js';
 
-export type { ExponentialBackoff };
-
 /**
  * The seconds to wait after a failed attempt. It is a number, a list by attempt whose last entry repeats, an exponential
  * rule, or a function of the attempt (starting at 1), the error and the job. If that function returns a promise, the worker

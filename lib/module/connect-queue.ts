@@ -25,7 +25,7 @@ export interface ConnectQueueOptions {
   /** A logger such as `console`, or false for none. Defaults to the format of a worker process, without debug entries. */
   readonly logger?: LoggerService | false;
   /** Called at each push. It returns metadata that is stored with the job. */
-  readonly captureMetadata?: CaptureMetadata<string | null | undefined>;
+  readonly captureMetadata?: CaptureMetadata;
   /** Hooks around pushes and deliveries. */
   readonly telemetry?: QueueTelemetry;
 }

@@ -14,7 +14,7 @@ export interface QueueModuleSettings {
   /** Runs a worker inside this application, from its bootstrap to its close. A list runs one for each entry. */
   readonly worker?: InAppWorkerOptions | readonly InAppWorkerOptions[];
   /** Called at each push. It returns metadata that is stored with the job, such as a tenant or a correlation id. */
-  readonly captureMetadata?: CaptureMetadata<string | null | undefined>;
+  readonly captureMetadata?: CaptureMetadata;
   /**
    * Middleware that runs around each delivery. The first is the outermost. Each class must be a provider of some module.
    */

@@ -14,10 +14,10 @@ import { StoredNames } from '../features/stored-names/index.js';
 import { endsWithin } from '../internal/deadline.js';
 import type { JobDefinition } from '../jobs/index.js';
 import {
+  type CaptureMetadata,
   ConnectionDirectory,
   DEFAULT_CONNECTION,
   errorText,
-  type MetadataSource,
   type QueueConnection,
   type QueueConnectionOptions,
   type QueueReporter,
@@ -39,7 +39,7 @@ const HEAD_START_MS = 250;
 
 export interface RuntimeSettings {
   readonly connections: readonly string[];
-  readonly captureMetadata: MetadataSource | undefined;
+  readonly captureMetadata: CaptureMetadata | undefined;
   readonly telemetry: QueueTelemetry | undefined;
 }
 

@@ -11,14 +11,8 @@ import { must } from '../internal/options.js';
 import { isPlainObject } from '../jobs/arguments/wire-value.js';
 import { isGenerator } from '../jobs/index.js';
 
-/**
- * Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. The option
- * `captureMetadata` also accepts values that are undefined or null, and leaves them out.
- */
-export type CaptureMetadata<Value = string> = () => Readonly<Record<string, Value>> | undefined;
-
-/** The option `captureMetadata`. */
-export type MetadataSource = CaptureMetadata<string | null | undefined>;
+/** Called on each push. It returns metadata to store with the job, such as a tenant. Undefined and null values are left out. */
+export type CaptureMetadata = () => Readonly<Record<string, string | null | undefined>> | undefined;
 
 type Metadata = Readonly<Record<string, string>>;
 
@@ -29,14 +23,14 @@ const ADVICE =
 /** A push reads the metadata before it awaits anything. */
 export const METADATA_SOURCE = must(
   'a function that is neither async nor a generator',
-  v.custom<MetadataSource>(
+  v.custom<CaptureMetadata>(
     (source) => typeof source === 'function' && !types.isAsyncFunction(source) && !isGenerator(source),
   ),
   { advice: ADVICE },
 );
 
 /** Calls the option, and leaves out the missing values. The others are checked by `withCaptured()`. */
-export function captureFrom(source: MetadataSource | undefined): Metadata | undefined {
+export function captureFrom(source: CaptureMetadata | undefined): Metadata | undefined {
   const captured = source?.();
   if (!captured) return undefined;
   if (!hasMetadataInFields(captured)) {

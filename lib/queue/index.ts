@@ -1,6 +1,5 @@
-export { withDueTime } from '../contract/index.js';
 export * from './call-limits.js';
-export { type CaptureMetadata, METADATA_SOURCE, type MetadataSource } from './captured-metadata.js';
+export { type CaptureMetadata, METADATA_SOURCE } from './captured-metadata.js';
 export * from './chains.js';
 export * from './deletion-options.js';
 export * from './failure-of.js';

@@ -1,10 +1,5 @@
 import { expect, test } from 'vitest';
-import {
-  ConnectionFailed,
-  InvalidQueueArgumentException,
-  MalformedJobSettledException,
-  QueuedJob,
-} from '../../lib/contract/index.js';
+import { ConnectionFailed, MalformedJobSettledException, QueuedJob } from '../../lib/contract/index.js';
 import { QueueConnection, type ReserveResult } from '../../lib/queue/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';

@@ -2,7 +2,7 @@
 import type { Message } from 'amqplib';
 import {
   DEFERRED_RANK,
-  FIRST_VERSION,
+  ENVELOPE_VERSION,
   graceRoundsOf,
   type HeaderChanges,
   type JobHeader,
@@ -102,7 +102,7 @@ const ZERO_BY_DEFAULT = ['serial', 'attempts', 'deferrals', 'graceRounds', 'prio
  */
 export function newHeaders(header: JobHeader): MessageHeaders | undefined {
   let headers: MessageHeaders | undefined;
-  if (header.v !== FIRST_VERSION) headers = { v: header.v };
+  if (header.v !== ENVELOPE_VERSION) headers = { v: header.v };
   for (const name of ZERO_BY_DEFAULT) if (header[name] !== 0) headers = { ...headers, [name]: header[name] };
   if (header.leaseSeconds !== null) headers = { ...headers, leaseSeconds: header.leaseSeconds };
   return headers;
@@ -117,7 +117,7 @@ export function readHeader(headers: unknown, queueType: QueueType): NonNullable<
   const priority = read('priority', 0);
   const attempts = read('attempts', 0);
   return {
-    v: read('v', FIRST_VERSION),
+    v: read('v', ENVELOPE_VERSION),
     serial: read('serial', 0),
     // On a classic queue, a delivery count is a leftover from another queue.
     attempts: queueType === 'quorum' && isCount(attempts) ? attempts + deliveryCount(fields) : attempts,

@@ -2,7 +2,7 @@
 import type { Message, MessageAttributeValue } from '@aws-sdk/client-sqs';
 import {
   type Failure,
-  FIRST_VERSION,
+  ENVELOPE_VERSION,
   type NewJob,
   type RawHeader,
   withDueTime,
@@ -62,7 +62,7 @@ export function messageOf({ header, body: json, delaySeconds }: NewJob): Outgoin
   const body = escapeForbidden(json);
   // Defaults are left out, because SQS hashes every attribute and the SDK parses it at every receive.
   const attributes = {
-    ...(header.v === FIRST_VERSION ? {} : { v: number(header.v) }),
+    ...(header.v === ENVELOPE_VERSION ? {} : { v: number(header.v) }),
     ...(header.leaseSeconds === null ? {} : { leaseSeconds: number(header.leaseSeconds) }),
     ...attributesForOtherReaders(json),
   };
@@ -95,7 +95,7 @@ export function headerOf({ Attributes, MessageAttributes = {} }: Message): RawHe
   if (receives === undefined) return null;
   const { v, leaseSeconds } = MessageAttributes;
   return {
-    v: v === undefined ? FIRST_VERSION : valueOf(v),
+    v: v === undefined ? ENVELOPE_VERSION : valueOf(v),
     serial: Number(receives),
     attempts: Number(receives) - 1,
     deferrals: 0,

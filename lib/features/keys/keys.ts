@@ -1,4 +1,5 @@
 import {
+  type ClearScope,
   type DeadLetter,
   type FailedJobsBackend,
   forcedTracking,
@@ -10,7 +11,6 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import {
-  type ClearScope,
   type Feature,
   hashUniqueKey,
   ignoreOutage,

@@ -1,11 +1,12 @@
 import {
   canBrowse,
+  type ClearScope,
   QueueConfigurationException,
   type QueuedJob,
   type StoreOutcome,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import type { ClearScope, Feature, QueueConnection } from '../../queue/index.js';
+import type { Feature, QueueConnection } from '../../queue/index.js';
 import {
   type Awaitable,
   CLOCK_TOLERANCE_MS,

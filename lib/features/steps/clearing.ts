@@ -1,8 +1,8 @@
 // What `clear()` does to jobs with steps and to children. A broker purges its queue without saying which messages it has deleted,
 // so the records must show which jobs may be gone. Such a job is sent again if its run has a copy, and is otherwise cancelled.
 import * as v from 'valibot';
-import { canBrowse } from '../../contract/index.js';
-import type { ClearScope, Feature } from '../../queue/index.js';
+import { canBrowse, type ClearScope } from '../../contract/index.js';
+import type { Feature } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
