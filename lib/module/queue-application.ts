@@ -59,7 +59,7 @@ import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
 import { hasTestingLogger, NestWorkerLogger } from './worker/default-logger.js';
 import { createChildPool } from './worker/isolation.js';
-import { isWorkerProcess } from './worker/shutdown-order.js';
+import { isWorkerProcess, ShutdownProgress } from './worker/shutdown-order.js';
 
 /** In this time a worker has started, and a test or script that only boots has ended without touching the database. */
 const TABLE_CHECK_DELAY_MS = 200;
@@ -92,6 +92,7 @@ export class QueueApplication
   implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
 {
   readonly children: ChildPool;
+  readonly shutdown = new ShutdownProgress();
   /** The work that must end before the connections close. */
   beforeClose = (): Promise<void> => Promise.resolve();
   /** A testing helper runs the jobs, so they need no worker. */

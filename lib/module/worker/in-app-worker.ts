@@ -37,12 +37,15 @@ class ApplicationEnd implements OnModuleDestroy, OnApplicationShutdown {
     this.moduleRef = moduleRef;
   }
 
-  onModuleDestroy(): Promise<void> {
-    return this.moduleRef.get(QueueApplication, ANYWHERE).workers.stop();
+  async onModuleDestroy(): Promise<void> {
+    const { workers, shutdown } = this.moduleRef.get(QueueApplication, ANYWHERE);
+    await workers.stop();
+    shutdown.hasDrained = true;
   }
 
   onApplicationShutdown(): Promise<void> {
-    return this.moduleRef.get(QueueApplication, ANYWHERE).close();
+    const application = this.moduleRef.get(QueueApplication, ANYWHERE);
+    return application.close().finally(() => application.shutdown.markEndClosed());
   }
 }
 

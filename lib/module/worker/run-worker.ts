@@ -51,7 +51,7 @@ import { StoppedSchedulesModule } from './nest-schedules.js';
 import { killTimeoutSeconds, mainScript } from './pm2.js';
 import { onFatalRejection } from './rejections.js';
 import { runChild } from './run-child.js';
-import { type ApplicationModule, WorkerDrain } from './shutdown-order.js';
+import type { ApplicationModule, ShutdownProgress } from './shutdown-order.js';
 import { untilEmpty } from './until-empty.js';
 import {
   createApplication,
@@ -146,7 +146,7 @@ class WorkerProcess {
   #worker: WorkerGroup | null = null;
   /** When a worker of the flags stops fetching, they all do, so the process restarts instead of serving only some queues. */
   readonly #stopping = new AbortController();
-  #drain: WorkerDrain | null = null;
+  #shutdown: ShutdownProgress | null = null;
   #stopped = false;
   #forced = false;
   /** Set after an unhandled rejection. */
@@ -194,16 +194,18 @@ class WorkerProcess {
     let app: INestApplicationContext | null = null;
     try {
       app = await this.#createApplication();
-      const drain = app.get(WorkerDrain, { strict: false });
-      this.#drain = drain;
+      const application = queueApplicationOf(app);
+      this.#shutdown = application.shutdown;
       await this.#options.configure?.(app);
       if (this.#given.nestSchedules === undefined) app.get(StoppedSchedulesModule).assertNone();
       this.#flushLogs();
-      const exitCode = await this.#work(app, drain);
-      const { settings } = queueApplicationOf(app);
+      const exitCode = await this.#work(application);
       await this.#close(app);
       if (!this.#forced)
-        await endsWithin(FLUSH_MS, flushTelemetry(settings.telemetry, this.#log).then(flushOutput));
+        await endsWithin(
+          FLUSH_MS,
+          flushTelemetry(application.settings.telemetry, this.#log).then(flushOutput),
+        );
       // A second signal can arrive between the end of the worker and the start of the close.
       return this.#forced && exitCode === 0 ? 1 : exitCode;
     } catch (error) {
@@ -243,8 +245,7 @@ class WorkerProcess {
     workers.onFailure = () => void workers.stop();
   }
 
-  async #work(app: INestApplicationContext, drain: WorkerDrain): Promise<WorkerExitCode> {
-    const application = queueApplicationOf(app);
+  async #work(application: QueueApplication): Promise<WorkerExitCode> {
     const { workers, connections } = application;
     const served = workers.all().map(({ connection }) => connections.get(connection));
     this.#warnOfUnserved(application, served);
@@ -255,7 +256,6 @@ class WorkerProcess {
       this.#worker = workers;
       const startedAt = performance.now();
       workers.start();
-      drain.before = () => workers.stop();
       if (this.#stopped || this.#rejectionDeadline !== null) void workers.stop();
       const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
@@ -330,9 +330,9 @@ class WorkerProcess {
 
   /** If the application's own shutdown hooks are already closing it, this only waits for them. */
   async #close(app: INestApplicationContext): Promise<void> {
-    // Hooks that got the same signal reach the root module within one event loop iteration.
+    // Hooks that got the same signal report the drain within one event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
-    const closing = this.#drain?.begun === true ? this.#drain.closed : app.close();
+    const closing = this.#shutdown?.hasDrained === true ? this.#shutdown.closed : app.close();
     const logged = closing.catch((error: unknown) => {
       this.#log.worker('error', 'worker.close-failed', { error: textOf(error) });
     });
@@ -363,11 +363,11 @@ class WorkerProcess {
 
   #force(signal: NodeJS.Signals): void {
     // Nest's own shutdown hooks send the signal once more when they are done.
-    if (this.#forced || this.#drain?.isClosed === true) return;
+    if (this.#forced || this.#shutdown?.isClosed === true) return;
     this.#forced = true;
     this.#log.worker('warn', 'worker.forced', { signal });
     setTimeout(() => this.#earlyExit.resolve(1), FORCED_END_MS).unref();
-    if (this.#worker === null || this.#drain?.begun === true) this.#earlyExit.resolve(1);
+    if (this.#worker === null || this.#shutdown?.hasDrained === true) this.#earlyExit.resolve(1);
     else void this.#worker.forceStop();
   }
 }

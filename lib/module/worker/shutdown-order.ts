@@ -1,12 +1,4 @@
-import {
-  type DynamicModule,
-  Inject,
-  Injectable,
-  Module,
-  type OnApplicationShutdown,
-  type OnModuleDestroy,
-  type OnModuleInit,
-} from '@nestjs/common';
+import { type DynamicModule, Inject, Module, type OnModuleInit } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { unsupportedNest } from '../../jobs/scope/index.js';
 import type { QueueRuntime } from '../queue-runtime.js';
@@ -52,13 +44,10 @@ export class HookOrderProbeModule implements OnModuleInit {
   }
 }
 
-/** Stops the worker before its application closes, whoever starts the close. */
-@Injectable()
-export class WorkerDrain {
-  /** True once the application has begun to close. */
-  begun = false;
-  /** The work that must end before any provider is destroyed. */
-  before: (() => Promise<unknown>) | null = null;
+/** How far an application has closed, whoever started that. The modules at both ends of the hook order report to it. */
+export class ShutdownProgress {
+  /** The workers have stopped, and Nest goes on to destroy the providers. */
+  hasDrained = false;
   readonly #close = Promise.withResolvers<void>();
   /** Resolves when every provider of the application was destroyed. */
   readonly closed = this.#close.promise;
@@ -68,12 +57,7 @@ export class WorkerDrain {
     return this.#closedEnds >= 2;
   }
 
-  async run(): Promise<void> {
-    this.begun = true;
-    await this.before?.();
-  }
-
-  /** The modules at both ends of the hook order call this from their last hook. */
+  /** Each end calls this from its last hook. */
   markEndClosed(): void {
     this.#closedEnds += 1;
     if (this.isClosed) this.#close.resolve();
@@ -83,47 +67,17 @@ export class WorkerDrain {
 /** What `runWorker` takes: a module class, or a dynamic module. */
 export type ApplicationModule = NonNullable<DynamicModule['imports']>[number];
 
-/** A module at one end of the hook order. The end that Nest reaches first drains the worker. */
-class EndModule implements OnModuleDestroy, OnApplicationShutdown {
-  readonly #drain: WorkerDrain;
-
-  constructor(drain: WorkerDrain) {
-    this.#drain = drain;
-  }
-
-  onModuleDestroy(): Promise<void> {
-    return this.#drain.run();
-  }
-
-  onApplicationShutdown(): void {
-    this.#drain.markEndClosed();
-  }
-}
-
-@Module({ providers: [WorkerDrain], exports: [WorkerDrain] })
-class WorkerFarthestModule extends EndModule {
-  constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(WorkerDrain) drain: WorkerDrain) {
-    super(drain);
-    setDistance(moduleRef, WorkerFarthestModule, FARTHEST);
-  }
-}
-
 export type AddWorkers = (application: QueueRuntime) => void;
 /** Provides the function that adds the workers of the process's flags. */
 export const ADD_PROCESS_WORKERS = Symbol('kinetis-queue:add-process-workers');
 
-/** The root module of a worker process. It makes the worker drain before any provider of the application is destroyed. */
+/** The root module of a worker process. */
 @Module({})
-export class WorkerRootModule extends EndModule {
-  // oxlint-disable-next-line no-useless-constructor -- It declares the injection.
-  constructor(@Inject(WorkerDrain) drain: WorkerDrain) {
-    super(drain);
-  }
-
+export class WorkerRootModule {
   static around(modules: readonly ApplicationModule[], addWorkers: AddWorkers): DynamicModule {
     return {
       module: WorkerRootModule,
-      imports: [...modules, WorkerFarthestModule],
+      imports: [...modules],
       providers: [{ provide: ADD_PROCESS_WORKERS, useValue: addWorkers }],
     };
   }
