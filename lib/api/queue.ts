@@ -122,7 +122,7 @@ export class Queue {
    * is limited to 10,000 entries and 8 MiB. If any job is not stored, `PushManyException` has the outcome of each entry.
    */
   async pushMany<Use extends Usage = 'call'>(
-    entries: readonly InCall<Use, PushEntry<PushableJob>>[],
+    entries: readonly InCall<Use, PushEntry>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const requests = requestsOf('pushMany()', entries, options);
@@ -138,7 +138,7 @@ export class Queue {
    * stops the chain until that job is retried. The jobs cannot have a unique key.
    */
   async chain<Use extends Usage = 'call'>(
-    entries: readonly InCall<Use, PushEntry<PushableJob>>[],
+    entries: readonly InCall<Use, PushEntry>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<string[]> {
     const requests = requestsOf('chain()', entries, options);
@@ -198,8 +198,8 @@ export class Queue {
    * order, with null for each duplicate. The connection needs a state store.
    */
   batch(
-    entries: readonly BatchEntry<PushableJob>[],
-    options?: BatchOptions<PushableJob>,
+    entries: readonly BatchEntry[],
+    options?: BatchOptions,
   ): Promise<Batch & { readonly ids: readonly (string | null)[] }>;
   /**
    * Returns the handle of a batch or flow, without contacting a server. In a member or a callback, pass the delivery. That
@@ -209,8 +209,8 @@ export class Queue {
    */
   batch(id: string | JobDelivery): Batch;
   batch(
-    first: readonly BatchEntry<PushableJob>[] | string | JobDelivery,
-    options: BatchOptions<PushableJob> = {},
+    first: readonly BatchEntry[] | string | JobDelivery,
+    options: BatchOptions = {},
   ): Promise<Batch> | Batch {
     if (typeof first === 'string') return new Batch(this.connection, first);
     if (!(first instanceof JobDelivery))
@@ -229,7 +229,7 @@ export class Queue {
    * `delivery.results()`. `ids` has the jobs' ids by name. The connection needs a state store.
    */
   flow<Name extends string, Use extends Usage = 'call'>(
-    jobs: Readonly<Record<Name, InCall<Use, FlowEntry<NoInfer<Name>, PushableJob>>>>,
+    jobs: Readonly<Record<Name, InCall<Use, FlowEntry<NoInfer<Name>>>>>,
     options: FlowOptions<InCall<Use, PushableJob>> = {},
   ): Promise<Batch & { readonly ids: Readonly<Record<Name, string>> }> {
     return this.#createBatch(
@@ -309,11 +309,7 @@ function joinsOrReplaces({ options: { onDuplicate = 'drop' } }: PushRequest): bo
   return onDuplicate !== 'drop';
 }
 
-function requestsOf(
-  method: string,
-  entries: readonly PushEntry<PushableJob>[],
-  given: PushManyOptions,
-): PushRequest[] {
+function requestsOf(method: string, entries: readonly PushEntry[], given: PushManyOptions): PushRequest[] {
   if (!Array.isArray(entries)) {
     throw new InvalidQueueArgumentException(
       `${method}: the first argument must be an array of jobs, but got ${describeType(entries)}.`,
@@ -323,7 +319,5 @@ function requestsOf(
   else assertJobCount(method, entries.length);
   const defaults = parseDefaults(method, given);
   if (method === 'chain()') return requestsOfChain(method, entries, defaults);
-  return Array.from(entries, (entry: PushEntry<PushableJob>, index) =>
-    requestOf(`${method}[${index}]`, entry, defaults),
-  );
+  return Array.from(entries, (entry: PushEntry, index) => requestOf(`${method}[${index}]`, entry, defaults));
 }

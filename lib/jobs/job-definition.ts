@@ -78,8 +78,8 @@ export type JobResult<J> = J extends JobInstance
     ? Result
     : unknown;
 
-/** A job class. `JobClass<PushableJob>` includes those without `handle()`. */
-export type JobClass<T extends PushableJob = JobInstance> = new (...args: any[]) => T;
+/** A job class, with or without `handle()`. */
+export type JobClass<T extends PushableJob = PushableJob> = new (...args: any[]) => T;
 
 /** A class that a decorator accepts, whether or not `QueueTypes` lists it. */
 export type AnyJobClass = new (...args: any[]) => JobInstance | JobWithoutHandle;

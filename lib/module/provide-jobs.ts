@@ -1,6 +1,6 @@
 import type { Provider } from '@nestjs/common';
 import { JobDeclarationException } from '../contract/index.js';
-import type { JobClass, PushableJob } from '../jobs/index.js';
+import type { JobClass } from '../jobs/index.js';
 import { jobDefinition } from '../jobs/job-definition.js';
 import { listJob } from '../jobs/scope/index.js';
 
@@ -12,7 +12,7 @@ import { listJob } from '../jobs/scope/index.js';
  * @throws JobDeclarationException for a class that is undefined or lacks `@Job()`
  * @publicApi
  */
-export function provideJobs(...classes: readonly JobClass<PushableJob>[]): Provider[] {
+export function provideJobs(...classes: readonly JobClass[]): Provider[] {
   return classes.flatMap((target, index) => {
     if (target === undefined) {
       throw new JobDeclarationException(

@@ -1,6 +1,5 @@
 import type { Provider } from '@nestjs/common';
 import { DeclaredSchedule, type ScheduleDeclaration } from '../features/schedules/index.js';
-import type { PushableJob } from '../jobs/index.js';
 
 /**
  * Declares recurring jobs. The workers that load this module push one job for each due time, however many of them run.
@@ -10,7 +9,7 @@ import type { PushableJob } from '../jobs/index.js';
  * @throws QueueConfigurationException for an invalid schedule, here or at boot
  * @publicApi
  */
-export function provideSchedules(...schedules: readonly ScheduleDeclaration<PushableJob>[]): Provider[] {
+export function provideSchedules(...schedules: readonly ScheduleDeclaration[]): Provider[] {
   return schedules.map((declaration) => {
     const schedule = new DeclaredSchedule(declaration);
     return { provide: Symbol(`schedule ${schedule.name}`), useValue: schedule };

@@ -116,7 +116,7 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
 }
 
 /** Validates one entry of a list. `defaults` are valid already. */
-export function requestOf(call: string, entry: PushEntry<PushableJob>, defaults: PushOptions): PushRequest {
+export function requestOf(call: string, entry: PushEntry, defaults: PushOptions): PushRequest {
   const job = hasOptions(entry) ? entry.job : entry;
   const definition = definitionOfPushed(job, call);
   const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
@@ -124,11 +124,7 @@ export function requestOf(call: string, entry: PushEntry<PushableJob>, defaults:
 }
 
 /** The `runAt` of a chain is its start, so the later links do not inherit it. */
-export function requestsOfChain(
-  call: string,
-  links: readonly PushEntry<PushableJob>[],
-  defaults: PushOptions,
-) {
+export function requestsOfChain(call: string, links: readonly PushEntry[], defaults: PushOptions) {
   const { runAt: _, ...later } = defaults;
   return Array.from(links, (link, index) =>
     requestOf(`${call}[${index}]`, link, index > 0 ? later : defaults),

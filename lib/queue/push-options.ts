@@ -92,12 +92,12 @@ export interface DebounceOptions {
 export type PushManyOptions = Omit<PushOptions, 'uniqueKey' | 'debounce'>;
 
 /** A job with its own options, for `pushMany` or `chain`. */
-export interface JobEntry<J extends PushableJob = JobInstance> extends Omit<PushOptions, 'debounce'> {
+export interface JobEntry<J extends PushableJob = PushableJob> extends Omit<PushOptions, 'debounce'> {
   readonly job: J;
 }
 
-/** One entry of `pushMany` or `chain`. `PushEntry<PushableJob>` includes jobs without `handle()`. */
-export type PushEntry<J extends PushableJob = JobInstance> = BareJob<J> | JobEntry<J>;
+/** One entry of `pushMany` or `chain`. */
+export type PushEntry<J extends PushableJob = PushableJob> = BareJob<J> | JobEntry<J>;
 
 /** A job that is an entry by itself. An entry with invalid options must not pass as a job without `handle()`. */
 export type BareJob<J> = J extends JobInstance ? J : J & { readonly job?: never; readonly chain?: never };
@@ -188,11 +188,7 @@ export function parseDefaults(call: string, options: PushManyOptions): PushOptio
 }
 
 /** Validates the options of an entry, and takes the omitted ones from the validated `defaults`. */
-export function parseEntryOptions(
-  call: string,
-  entry: JobEntry<PushableJob>,
-  defaults: PushOptions,
-): PushOptions {
+export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushOptions): PushOptions {
   const own = parsePushOptions(call, entry, OF_ENTRY);
   const options: Record<string, unknown> = { ...defaults };
   // Either option replaces the other's default.
@@ -223,7 +219,7 @@ export function assertSameTransaction(call: string, options: PushOptions, transa
 }
 
 /** A job may have a property named `job` too. */
-export function hasOptions(entry: PushEntry<PushableJob>): entry is JobEntry<PushableJob> {
+export function hasOptions(entry: PushEntry): entry is JobEntry {
   return (
     typeof entry === 'object' &&
     entry !== null &&

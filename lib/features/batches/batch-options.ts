@@ -3,7 +3,7 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { describeType } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { BOOLEAN, knownOptions, must, positive } from '../../internal/options.js';
-import { adviceFor, isJob, type JobInstance, type PushableJob } from '../../jobs/index.js';
+import { adviceFor, isJob, type PushableJob } from '../../jobs/index.js';
 import {
   assertChainLength,
   assertJobCount,
@@ -33,12 +33,12 @@ const MAX_DEPENDENCIES = 100_000;
 const MAX_NAME_LENGTH = 200;
 
 /** Jobs that run one after another and count as one member. */
-export interface ChainEntry<J extends PushableJob = JobInstance> {
+export interface ChainEntry<J extends PushableJob = PushableJob> {
   readonly chain: readonly PushEntry<J>[];
 }
 
 /** A member or a callback: a job, a job with its options, or a chain. */
-export type BatchEntry<J extends PushableJob = JobInstance> = PushEntry<J> | ChainEntry<J>;
+export type BatchEntry<J extends PushableJob = PushableJob> = PushEntry<J> | ChainEntry<J>;
 
 /** When a job of a flow runs. */
 export interface FlowDependencies<Name extends string = string> {
@@ -49,7 +49,7 @@ export interface FlowDependencies<Name extends string = string> {
 }
 
 /** One job of a flow. */
-export type FlowEntry<Name extends string = string, J extends PushableJob = JobInstance> =
+export type FlowEntry<Name extends string = string, J extends PushableJob = PushableJob> =
   | BareJob<J>
   | ((JobEntry<J> | ChainEntry<J>) & FlowDependencies<Name>);
 
@@ -58,7 +58,7 @@ export type FlowEntry<Name extends string = string, J extends PushableJob = JobI
  *
  * @publicApi
  */
-export interface FlowOptions<J extends PushableJob = JobInstance> extends PushManyOptions {
+export interface FlowOptions<J extends PushableJob = PushableJob> extends PushManyOptions {
   /** A label for lists and logs, of up to 200 characters. It need not be unique. */
   readonly name?: string;
   /**
@@ -84,7 +84,7 @@ export interface FlowOptions<J extends PushableJob = JobInstance> extends PushMa
  *
  * @publicApi
  */
-export interface BatchOptions<J extends PushableJob = JobInstance> extends FlowOptions<J> {
+export interface BatchOptions<J extends PushableJob = PushableJob> extends FlowOptions<J> {
   /** Keeps the batch open for `add()`. It cannot finish until you call `seal()`. Defaults to false. */
   readonly open?: boolean;
 }
@@ -127,20 +127,13 @@ const DEPENDENCIES = v.object({
   runAnyway: v.optional(BOOLEAN, false),
 });
 
-export function parseBatch(
-  entries: readonly BatchEntry<PushableJob>[],
-  options: BatchOptions<PushableJob>,
-): BatchRequest {
+export function parseBatch(entries: readonly BatchEntry[], options: BatchOptions): BatchRequest {
   const call = 'batch()';
   const { defaults, ...request } = parseBatchOptions(call, options);
   return { ...request, members: parseMembers(call, entries, defaults), flow: null };
 }
 
-export function parseMembers(
-  call: string,
-  entries: readonly BatchEntry<PushableJob>[],
-  defaults: PushOptions,
-): Links[] {
+export function parseMembers(call: string, entries: readonly BatchEntry[], defaults: PushOptions): Links[] {
   if (!Array.isArray(entries))
     throw invalid(`${call}: the first argument must be an array of jobs, but got ${describeType(entries)}.`);
   if (entries.length > MAX_MEMBERS_OF_CALL) {
@@ -150,14 +143,12 @@ export function parseMembers(
     );
   }
   assertJobCount(call, countJobs(entries));
-  return Array.from(entries, (entry: BatchEntry<PushableJob>, index) =>
-    parseLinks(`${call}[${index}]`, entry, defaults),
-  );
+  return Array.from(entries, (entry: BatchEntry, index) => parseLinks(`${call}[${index}]`, entry, defaults));
 }
 
 export function parseFlow(
   entries: Readonly<Record<string, FlowEntry<string, PushableJob>>>,
-  options: FlowOptions<PushableJob>,
+  options: FlowOptions,
 ): BatchRequest {
   const call = 'flow()';
   const { defaults, ...request } = parseBatchOptions(call, options);
@@ -179,7 +170,7 @@ export function parseFlow(
   return { ...request, members, flow: { names: [...indexes.keys()], dependents } };
 }
 
-function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
+function parseBatchOptions(call: string, options: BatchOptions) {
   const own = [
     'name',
     'deadlineSeconds',
@@ -213,7 +204,7 @@ function parseBatchOptions(call: string, options: BatchOptions<PushableJob>) {
   };
 }
 
-function parseLinks(call: string, entry: BatchEntry<PushableJob>, defaults: PushOptions): Links {
+function parseLinks(call: string, entry: BatchEntry, defaults: PushOptions): Links {
   if (!isChain(entry)) return [requestOf(call, entry, defaults)];
   const links = linksOf(entry);
   assertChainLength(call, links.length, MAX_TEMPLATE_BYTES);
@@ -222,7 +213,7 @@ function parseLinks(call: string, entry: BatchEntry<PushableJob>, defaults: Push
   return requestsOfChain(`${call}.chain`, links, defaults) as [PushRequest, ...PushRequest[]];
 }
 
-function linksOf({ chain }: ChainEntry<PushableJob>): readonly PushEntry<PushableJob>[] {
+function linksOf({ chain }: ChainEntry): readonly PushEntry[] {
   return Array.isArray(chain) ? chain : [];
 }
 
@@ -231,7 +222,7 @@ function countJobs(entries: readonly unknown[]): number {
 }
 
 /** A job may have a property named `chain` too. */
-function isChain(entry: unknown): entry is ChainEntry<PushableJob> {
+function isChain(entry: unknown): entry is ChainEntry {
   return (
     typeof entry === 'object' && entry !== null && 'chain' in entry && !('handle' in entry) && !isJob(entry)
   );
@@ -244,7 +235,7 @@ const NODE_OPTIONS = knownOptions(['after', 'runAnyway', ...OPTION_NAMES], {
 
 interface FlowNode {
   readonly name: string;
-  readonly entry: BatchEntry<PushableJob>;
+  readonly entry: BatchEntry;
   readonly after: readonly string[];
   readonly runAnyway: boolean;
 }
@@ -271,11 +262,7 @@ function parseNodes(
 function parseNode(name: string, given: FlowEntry<string, PushableJob>): FlowNode {
   parseArgument('flow(): the name of a job', LABEL, name);
   if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
-  const {
-    after: _,
-    runAnyway: __,
-    ...entry
-  } = given as (JobEntry<PushableJob> | ChainEntry<PushableJob>) & FlowDependencies;
+  const { after: _, runAnyway: __, ...entry } = given as (JobEntry | ChainEntry) & FlowDependencies;
   if (!isChain(entry)) parseArgument(`flow().${name}`, NODE_OPTIONS, entry);
   const { after, runAnyway } = parseArgument(`flow().${name}`, DEPENDENCIES, given);
   return { name, entry, after: [...new Set(after)], runAnyway };

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
 import { eachPage } from '../../internal/each-page.js';
 import { must, oneOf, strictOptions } from '../../internal/options.js';
-import type { InCall, PushableJob, Usage } from '../../jobs/index.js';
+import type { InCall, Usage } from '../../jobs/index.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
 import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
 import { type BatchNode, MAX_NODES, NodeReader } from './batch-nodes.js';
@@ -133,7 +133,7 @@ export class Batch {
    * @throws UnknownBatchException, BatchClosedException, or PushManyException if only some members were stored and added
    */
   async add<Use extends Usage = 'call'>(
-    entries: readonly InCall<Use, BatchEntry<PushableJob>>[],
+    entries: readonly InCall<Use, BatchEntry>[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const members = parseMembers('add()', entries, parseDefaults('add()', options));

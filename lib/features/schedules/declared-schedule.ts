@@ -1,6 +1,6 @@
 import { InvalidQueueArgumentException, QueueConfigurationException } from '../../contract/index.js';
 import { parseOptions } from '../../internal/options.js';
-import type { JobDefinition, PushableJob } from '../../jobs/index.js';
+import type { JobDefinition } from '../../jobs/index.js';
 import {
   type CheckedPush,
   checkPush,
@@ -28,11 +28,11 @@ export class DeclaredSchedule {
   readonly rules: Rules;
   /** Begins an error message. */
   readonly description: string;
-  readonly #declaration: ScheduleDeclaration<PushableJob>;
+  readonly #declaration: ScheduleDeclaration;
   readonly #options: PushOptions;
   #sample: PushRequest | null = null;
 
-  constructor(declaration: ScheduleDeclaration<PushableJob>) {
+  constructor(declaration: ScheduleDeclaration) {
     const Exception = QueueConfigurationException;
     this.name = parseOptions('provideSchedules()', DECLARATION, declaration, Exception).name;
     this.description = `The schedule "${this.name}"`;
@@ -108,7 +108,7 @@ export async function planOf(
   connection: QueueConnection,
   call: string,
   name: string,
-  options: ScheduleOptions<PushableJob>,
+  options: ScheduleOptions,
 ) {
   const { rules, push } = parseSettings(call, options, ['job'], InvalidQueueArgumentException);
   const request = {

@@ -12,7 +12,7 @@ import {
   parseOptions,
 } from '../../internal/options.js';
 import { orUndefined } from '../../internal/or-undefined.js';
-import { adviceFor, type JobInstance, type PushableJob } from '../../jobs/index.js';
+import { adviceFor, type PushableJob } from '../../jobs/index.js';
 import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
 import { TIMER_PREFIX } from '../../state/index.js';
 import { standardPattern, timingProblems } from './spelling.js';
@@ -55,7 +55,7 @@ export interface ScheduleSettings extends Pick<
  *
  * @publicApi
  */
-export interface ScheduleOptions<J extends PushableJob = JobInstance> extends ScheduleSettings {
+export interface ScheduleOptions<J extends PushableJob = PushableJob> extends ScheduleSettings {
   /** It is serialized once, and a copy is pushed at each due time. */
   readonly job: J;
 }
@@ -65,7 +65,7 @@ export interface ScheduleOptions<J extends PushableJob = JobInstance> extends Sc
  *
  * @publicApi
  */
-export interface ScheduleDeclaration<J extends PushableJob = JobInstance> extends ScheduleSettings {
+export interface ScheduleDeclaration<J extends PushableJob = PushableJob> extends ScheduleSettings {
   /** 1 to 200 printable ASCII characters. It identifies the schedule on its connection. */
   readonly name: string;
   /** Creates the job for a due time. It is also called once at boot, to check the job. */
@@ -128,7 +128,7 @@ export const DECLARATION = v.object({
   name: SCHEDULE_NAME,
   job: must('a function that returns a job, as in () => new BuildReport()', v.function(), { secret: true }),
   connection: v.optional(NAME),
-} satisfies EntriesOf<Omit<ScheduleDeclaration<PushableJob>, keyof ScheduleSettings>>);
+} satisfies EntriesOf<Omit<ScheduleDeclaration, keyof ScheduleSettings>>);
 
 function isTimeZone(value: unknown): boolean {
   return typeof value === 'string' && Number.isFinite(orUndefined(() => offsetsOf(value)(0)));

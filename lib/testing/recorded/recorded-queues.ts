@@ -8,7 +8,6 @@ import {
   jobDefinition,
   type JobDefinition,
   jobDefinitionOf,
-  type JobInstance,
   type PushableJob,
   rebuildJob,
 } from '../../jobs/index.js';
@@ -23,7 +22,7 @@ import {
 import type { PushRecord, RecordedPush } from './push-record.js';
 
 /** A job in a chain: its class, its name, or an instance with the expected arguments. */
-export type ChainedJob<J extends PushableJob = JobInstance> = JobClass<J> | J | string;
+export type ChainedJob<J extends PushableJob = PushableJob> = JobClass<J> | J | string;
 
 /**
  * Assertions on the pushes of an application under test. A failed assertion throws an `AssertionError` that lists the
@@ -82,7 +81,7 @@ export class RecordedQueues {
   }
 
   /** Asserts that exactly these jobs were pushed as one chain, in this order. A single push is a chain of one. */
-  chained(jobs: readonly ChainedJob<PushableJob>[]): PushedJobs<AnyJob> {
+  chained(jobs: readonly ChainedJob[]): PushedJobs<AnyJob> {
     const all = this.#all();
     const pushes = all.pushes.filter((push) => !push.followUp && isChainOf(push, jobs));
     return narrowed(all, pushes, `the chain ${jobs.map(nameOf).join(', then ')}`, this.chained);
@@ -107,12 +106,12 @@ export class RecordedQueues {
   }
 }
 
-function nameOf(job: ChainedJob<PushableJob>): string {
+function nameOf(job: ChainedJob): string {
   if (typeof job === 'string') return job;
   return (isJob(job) ? jobDefinitionOf(job) : jobDefinition(job)).name;
 }
 
-function isChainOf(push: RecordedPush, jobs: readonly ChainedJob<PushableJob>[]): boolean {
+function isChainOf(push: RecordedPush, jobs: readonly ChainedJob[]): boolean {
   const links = [{ class: push.job, args: push.args }, ...push.chain];
   if (links.length !== jobs.length) return false;
   return jobs.every((job, index) => {

@@ -171,10 +171,12 @@ export class Mismatched {
   alert(_error: Error): void {}
 }
 
-// Without a type argument, these types still promise a handle() method.
-export const handles = (entry: PushEntry, { job: scheduled }: ScheduleOptions | JobEntry): unknown[] => [
-  ('job' in entry ? entry.job : entry).handle(),
-  scheduled.handle(),
+// Without a type argument, these types take any job.
+export const anyJob: [PushEntry, JobEntry, ScheduleOptions, JobClass] = [
+  job,
+  { job },
+  { everySeconds: 60, job },
+  Welcome,
 ];
 export const tracked = <J extends JobInstance>(type: JobClass<J>): TrackedJob<JobResult<J>> =>
   queue.job('id', type);
