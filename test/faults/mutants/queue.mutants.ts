@@ -46,8 +46,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        'this.#backend.reserve(queues, limit)',
-        'this.#backend.reserve(queues, limit).catch(() => [])',
+        'this.#backend.reserve(queues, limit, options)',
+        'this.#backend.reserve(queues, limit, options).catch(() => [])',
       ),
     ],
     caughtBy: {
