@@ -21,7 +21,7 @@ async function openShop(driver: ServerDriver | null) {
 }
 
 describeOnEachDatabase('single jobs', (driver) => {
-  it('are found, rescheduled and cleared in the tables of version 1', async () => {
+  it('are found, rescheduled and cleared', async () => {
     const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
     const job = newJob({ uniqueKey: KEY });
     await backend.store([job]);

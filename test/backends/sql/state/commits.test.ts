@@ -65,7 +65,7 @@ describeOnEachDatabase('a commit', (driver) => {
   if (driver === null) return;
 
   it('does not fail with a commit of its tick that needs newer tables', async () => {
-    const { backend } = await open();
+    const { backend } = await open(2);
     const grouped = backend
       .commit({ writes: [], store: [{ ...newJob(), group: 'g' }] })
       .catch((error) => error);
