@@ -1,7 +1,8 @@
 import type { AppJobScheduler, QueueJobJson } from '@bull-board/api/dist/types.js';
 import type { FailedJob, Schedule } from '../api/index.js';
-import { ENCRYPTED, type Failure, QueuedJob } from '../contract/index.js';
+import { ENCRYPTED, type Failure, type JobBody } from '../contract/index.js';
 import { isLocked } from '../encryption/index.js';
+import { entryOf } from '../features/outbox/index.js';
 import type { JobStatus } from '../features/tracking/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
 import { failureOf } from '../queue/index.js';
@@ -116,7 +117,7 @@ export class JobPresenter {
       ...(job.maxAttempts === null ? {} : { attempts: job.maxAttempts }),
       priority: job.priority,
       deferrals: job.deferrals,
-      ...(job instanceof QueuedJob && this.#batchOptions(job)),
+      ...this.#batchOptions(stored),
       ...(job.group === undefined ? {} : { group: { id: isLocked(job.args) ? ENCRYPTED : job.group } }),
       ...stateDetails,
       ...(definition === null
@@ -130,7 +131,9 @@ export class JobPresenter {
   }
 
   /** Bull Board draws only BullMQ's flows, so the id is shown for use with `batch show`. */
-  #batchOptions({ body: { batch } }: QueuedJob): Record<string, unknown> {
+  #batchOptions(stored: StoredJob): Record<string, unknown> {
+    const { body } = entryOf(stored) ?? stored;
+    const { batch }: JobBody = JSON.parse(typeof body === 'string' ? body : new TextDecoder().decode(body));
     if (batch === undefined) return {};
     if (batch.name !== undefined)
       return { flow: batch.id, node: truncateText(batch.name, this.#maxTextLength) };
