@@ -47,10 +47,7 @@ export interface BullBoardOptions {
 export const BOARD_OPTIONS = strictOptions({
   connections: v.nullish(must('an array of connection names', v.array(v.string()))),
   queues: v.nullish(
-    must(
-      'an object that lists queues by connection name',
-      v.custom<NonNullable<BullBoardOptions['queues']>>((value) => typeof value === 'object'),
-    ),
+    must('an object that lists queue names by connection name', v.record(v.string(), v.array(NAME))),
     {},
   ),
   readOnly: v.optional(BOOLEAN, false),
@@ -85,7 +82,6 @@ export function bullBoardQueues(
   return connections.flatMap((connection) => {
     const registered = watchedQueues(registry, connection.name, DEFAULT_CONNECTION);
     const extra = extraQueues.get(connection) ?? [];
-    for (const name of extra) parseArgument('bullBoardQueues(): each name in queues', NAME, name);
     const outboxes = directory
       .all()
       .map(outboxOf)

@@ -1,11 +1,11 @@
 import type { AppJobScheduler, QueueJobJson } from '@bull-board/api/dist/types.js';
 import type { FailedJob, Schedule } from '../api/index.js';
-import { ENCRYPTED, type Failure, type JobBody } from '../contract/index.js';
+import { ENCRYPTED, type JobBody } from '../contract/index.js';
 import { isLocked } from '../encryption/index.js';
 import { entryOf } from '../features/outbox/index.js';
 import type { JobStatus } from '../features/tracking/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
-import { failureOf } from '../queue/index.js';
+import { redactor } from '../queue/index.js';
 import { truncate, truncateText } from '../queue/truncate.js';
 import type { StoredJob } from './board-queue.js';
 
@@ -151,34 +151,20 @@ export class JobPresenter {
       const advice = status === undefined ? ' To see such errors here, set `track: true` on the job.' : '';
       return [`Attempt ${job.attempts - 1} failed or was interrupted. See the worker's log.${advice}`];
     }
-    const failure = {
-      cause: 'fatal',
-      error: status.error.name,
-      message: status.error.message,
-      stack: null,
-    } as const;
-    const { error, message } = redactAgain(failure, secretsOf(definition, job.args));
-    return [truncateText(`${error}: ${message}`, this.#maxTextLength)];
+    const redact = redactor(secretsOf(definition, job.args));
+    const { name, message } = status.error;
+    return [truncateText(`${redact(name)}: ${redact(message)}`, this.#maxTextLength)];
   }
 
   #failure({ job, failure, failedAt }: FailedJob, definition: JobDefinition | null) {
-    const { cause, error, message, stack } = redactAgain(failure, secretsOf(definition, job?.args ?? {}));
-    const failedReason = truncateText(`${error}: ${message}`, this.#maxTextLength);
+    const { cause, error, message, stack } = failure;
+    // The worker redacted the failure when it stored it, but an argument may have been marked as sensitive since then.
+    const redact = redactor(secretsOf(definition, job?.args ?? {}));
+    const failedReason = truncateText(`${redact(error)}: ${redact(message)}`, this.#maxTextLength);
     const shownStack =
-      stack === null ? failedReason : truncateText(stack, this.#maxTextLength * STACK_FACTOR);
+      stack === null ? failedReason : truncateText(redact(stack), this.#maxTextLength * STACK_FACTOR);
     // Bull Board shows the last entry first. The time is not passed as `finishedOn`, because Bull Board would then
     // show the duration of the last attempt, which is not stored.
     return { failedReason, stacktrace: [shownStack, `Failed at ${failedAt.toISOString()} (${cause})`] };
   }
-}
-
-/** The worker redacted the failure when it stored it, but an argument may have been marked as sensitive since then. */
-function redactAgain(failure: Failure, secrets: readonly string[]): Failure {
-  if (secrets.length === 0) return failure;
-  const error = Object.assign(new Error(failure.message), {
-    name: failure.error,
-    stack: failure.stack ?? '',
-  });
-  const redacted = failureOf(error, failure.cause, secrets);
-  return failure.stack === null ? { ...redacted, stack: null } : redacted;
 }

@@ -209,6 +209,7 @@ it.each([
   ['an unknown connection', { connections: ['ledger'] }, 'ledger'],
   ['queues of an unknown connection', { queues: { ledger: ['x'] } }, 'ledger'],
   ['a name that no queue has', { queues: { default: ['a b'] } }, 'queues'],
+  ['a name instead of a list of queues', { queues: { default: 'mail' } }, 'queues'],
   ['a text length of 0', { maxTextLength: 0 }, 'maxTextLength'],
   ['a timeout of 0', { timeoutMs: 0 }, 'timeoutMs'],
   ['readOnly as a text', { readOnly: 'no' }, 'readOnly'],
