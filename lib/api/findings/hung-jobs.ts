@@ -134,5 +134,5 @@ function slotHolders(queue: string, workers: readonly WorkerInfo[]): RunningJobI
 }
 
 function usesAllOwnSlots(queue: string, { queues }: WorkerInfo): boolean {
-  return queues.some(({ name, slots, running, busySlots = running }) => name === queue && busySlots >= slots);
+  return queues.some(({ name, slots, busySlots }) => name === queue && busySlots >= slots);
 }

@@ -23,14 +23,10 @@ export function slotsFor(
 ): Record<'slots' | 'busy' | 'free', number> {
   const sum = { slots: 0, busy: 0, free: 0 };
   for (const worker of workers) {
-    const {
-      slots = 0,
-      running = 0,
-      busySlots = running,
-    } = worker.queues.find(({ name }) => name === queue) ?? {};
+    const { slots = 0, busySlots = 0 } = worker.queues.find(({ name }) => name === queue) ?? {};
     sum.slots += slots;
     sum.busy += busySlots;
-    sum.free += Math.max(0, Math.min(slots - busySlots, worker.slots - (worker.busySlots ?? worker.running)));
+    sum.free += Math.max(0, Math.min(slots - busySlots, worker.slots - worker.busySlots));
   }
   return sum;
 }

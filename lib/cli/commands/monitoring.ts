@@ -91,7 +91,7 @@ function workersTable(workers: readonly WorkerInfo[]): string {
     each.state,
     each.appVersion ?? UNKNOWN,
     each.packageVersion,
-    `${each.busySlots ?? each.running}/${each.slots}`,
+    `${each.busySlots}/${each.slots}`,
     `${formatCount(Math.round(each.memoryBytes / 2 ** 20))} MiB`,
     formatMs(each.eventLoopDelayMs),
     age(each.startedAt),

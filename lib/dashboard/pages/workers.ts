@@ -80,7 +80,7 @@ async function workerTable(visit: Visit, site: Site): Promise<ResolvedContent> {
     ],
     [
       'Busy slots',
-      ({ running, busySlots = running, slots }) => progress('Busy slots', Math.min(busySlots, slots), slots),
+      ({ busySlots, slots }) => progress('Busy slots', Math.min(busySlots, slots), slots),
       'wide',
     ],
     ['Version', ({ appVersion }) => appVersion ?? UNKNOWN],

@@ -60,12 +60,12 @@ export interface WorkerInfo {
     readonly name: string;
     readonly slots: number;
     readonly running: number;
-    readonly busySlots?: number;
+    readonly busySlots: number;
   }[];
   readonly slots: number;
   readonly running: number;
-  /** The jobs of a chunk share a slot. Where it is absent, use `running`. */
-  readonly busySlots?: number;
+  /** The jobs of a chunk share a slot. */
+  readonly busySlots: number;
   /** The 100 jobs that have run longest, longest first. */
   readonly jobs: readonly RunningJobInfo[];
   /** The names and aliases of its job classes, or null if it does not list them. */
@@ -111,6 +111,9 @@ export function workerInfoOf(
     id,
     ...shown,
     state: now - record.updatedAt > 2 * intervalMs + GRACE_MS ? 'silent' : value.state,
+    // The record of a worker of an earlier release may lack `busySlots`.
+    busySlots: value.busySlots ?? value.running,
+    queues: value.queues.map((queue) => ({ ...queue, busySlots: queue.busySlots ?? queue.running })),
     jobs: value.jobs.map((job) => ({ ...job, startedAt: new Date(job.startedAt) })),
     startedAt: new Date(value.startedAt),
     seenAt: new Date(record.updatedAt),
@@ -209,9 +212,7 @@ export class Heartbeat {
         name,
         slots: Math.min(options.concurrencyByQueue?.get(name) ?? Infinity, options.concurrency),
         running: jobs.filter(({ queue }) => queue === name).length,
-        ...(deliveries.some(({ chunk }) => chunk) && {
-          busySlots: slotsOf(deliveries.filter(({ job }) => job.queue === name)),
-        }),
+        busySlots: slotsOf(deliveries.filter(({ job }) => job.queue === name)),
       })),
       slots: options.concurrency,
       running: jobs.length,
