@@ -55,8 +55,6 @@ type HealthResult<Key extends string> = Record<Key, terminus.HealthIndicatorResu
 export class QueueHealthIndicator {
   readonly #moduleRef: ModuleRef;
 
-  /** `indicators` is not used. It is accepted for subclasses that pass Terminus's `HealthIndicatorService`. */
-  constructor(moduleRef: ModuleRef, indicators?: unknown);
   // The token is explicit, so that the class also works without decorator metadata.
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
     checkPeer(TERMINUS);
