@@ -170,29 +170,22 @@ export class QueueAdmin {
 
   /** The jobs that failed permanently. On SQS, it supports only `retryAll()`. */
   get failed(): FailedJobs {
-    const { backend, hasStateStore, registry, keyring } = this.#connection;
+    const connection = this.#connection;
+    const { backend, hasStateStore } = connection;
     if (!keepsFailedJobs(backend) && hasDeadLetters(backend)) {
       const unsupported = () =>
         this.#unsupported('failed', 'list or select failed jobs', backend.whyNot?.failedJobs);
-      const failed = asFailedJobs(backend, this.#connection, unsupported);
+      const failed = asFailedJobs(backend, connection, unsupported);
       return new FailedJobs(
         failed,
-        hasStateStore ? retriesWithUndos(this.#connection.feature(Steps), failed) : failed,
+        hasStateStore ? retriesWithUndos(connection.feature(Steps), failed) : failed,
       );
     }
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    if (!hasStateStore) return new FailedJobs(backend, backend, registry, keyring);
-    const changes = trackingFailedJobs(backend, this.#tracker);
-    return new FailedJobs(
-      backend,
-      retriesWithUndos(
-        this.#connection.feature(Steps),
-        this.#connection.feature(Keys).withKeys(backend, changes),
-      ),
-      registry,
-      keyring,
-    );
+    if (!hasStateStore) return new FailedJobs(backend, backend, connection);
+    const changes = connection.feature(Keys).withKeys(backend, trackingFailedJobs(backend, this.#tracker));
+    return new FailedJobs(backend, retriesWithUndos(connection.feature(Steps), changes), connection);
   }
 
   /** The jobs that are ready, delayed or reserved. */
@@ -220,7 +213,7 @@ export class QueueAdmin {
 
   /** The schedules. Throws `QueueConfigurationException` if the connection has no state store. */
   get schedules(): QueueSchedules {
-    return new QueueSchedules({ connection: this.#connection } as Queue);
+    return new QueueSchedules({ connection: this.#connection });
   }
 
   /**

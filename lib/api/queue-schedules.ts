@@ -90,7 +90,7 @@ export interface ScheduleListOptions {
   /** The most schedules on a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. */
-  readonly cursor?: string;
+  readonly cursor?: string | undefined;
 }
 
 /** One page of schedules, ordered by name. */
@@ -117,7 +117,7 @@ export class QueueSchedules {
   readonly #scheduler: Scheduler;
 
   /** @internal */
-  constructor({ connection }: Queue) {
+  constructor({ connection }: Pick<Queue, 'connection'>) {
     connection.state('QueueSchedules');
     this.#connection = connection;
     this.#scheduler = connection.feature(Scheduler);

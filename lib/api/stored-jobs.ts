@@ -22,7 +22,7 @@ import { type Keyring, NO_KEYS, withOpenedArguments } from '../encryption/index.
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
 import { type Hints, oneOf, strictOptions } from '../internal/options.js';
-import { deletionOptions, jobIn, type QueueConnection, timeAgo } from '../queue/index.js';
+import { deletionOptions, jobIn, timeAgo } from '../queue/index.js';
 import { PAGE } from '../state/index.js';
 import {
   BULK_OPTIONS,
@@ -86,7 +86,7 @@ export interface BrowsedJob extends StoredJobView {
 /** Selects the failed jobs of one queue. */
 export interface FailedJobsFilter {
   /** Defaults to all queues. It is required if the backend scans its failed jobs (`failedJobs: 'scan'`). */
-  readonly queue?: string;
+  readonly queue?: string | undefined;
 }
 
 /** The options of `failed.list()`. */
@@ -96,7 +96,7 @@ export interface FailedJobsListOptions extends FailedJobsFilter {
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. It is not supported if the backend scans its failed jobs. */
-  readonly cursor?: string;
+  readonly cursor?: string | undefined;
 }
 
 /** The options of `failed.flush()`. */
@@ -113,7 +113,7 @@ export interface BrowseOptions {
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. */
-  readonly cursor?: string;
+  readonly cursor?: string | undefined;
 }
 
 type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
@@ -145,10 +145,9 @@ export class FailedJobs {
   constructor(
     backend: FailedJobsBackend,
     changes: FailedJobChanges = backend,
-    registry?: QueueConnection['registry'],
-    keyring = NO_KEYS,
+    viewer: Viewer = { registry: undefined, keyring: NO_KEYS },
   ) {
-    this.#viewer = { registry, keyring };
+    this.#viewer = viewer;
     this.#changes = changes;
     this.#backend = backend;
   }
@@ -284,7 +283,7 @@ export class JobBrowser {
   readonly #removal: Removal;
   readonly #keyring: Keyring;
 
-  constructor(backend: BrowsingBackend, removal: Removal = backend, keyring = NO_KEYS) {
+  constructor(backend: BrowsingBackend, removal: Removal, keyring: Keyring) {
     this.#keyring = keyring;
     this.#removal = removal;
     this.#backend = backend;

@@ -104,10 +104,6 @@ export function pageOptions(items: string, scope = '') {
   };
 }
 
-export function pageQuery({ limit, cursor }: Settings<ReturnType<typeof pageOptions>>) {
-  return { limit, ...(cursor !== undefined && { cursor }) };
-}
-
 export const SHOW_ARGS = {
   ...SWITCH,
   flag: 'show-args',

@@ -127,7 +127,7 @@ async function run(process: CommandProcess): Promise<ExitCode> {
   }
 }
 
-export function findCommand(argv: readonly string[]): Command {
+function findCommand(argv: readonly string[]): Command {
   const [first = '', second = ''] = argv;
   const command = COMMANDS.find(({ name }) => name === first || name === `${first} ${second}`);
   if (command !== undefined) return command;

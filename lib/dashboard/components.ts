@@ -1,13 +1,11 @@
 import { placeOf } from '../features/batches/index.js';
 import { formatCount, formatWhen, UNKNOWN } from '../internal/format.js';
-import { truncate, truncateText } from '../queue/truncate.js';
+import { truncateText } from '../queue/truncate.js';
 import { type Content, href, type Html, markup, type Params, type ResolvedContent } from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
 export const FINAL = 'This cannot be undone.';
-
-const MAX_VALUE_LENGTH = 2_000;
 
 /** Each state has a symbol and its name, so that colour is never the only sign. */
 const TONES = [
@@ -93,10 +91,6 @@ export function empty(message: string): Html {
 
 export function notes(messages: readonly string[]): Content {
   return messages.map((message) => markup`<p class="note">${prose(message)}</p>`);
-}
-
-export function bounded(value: unknown): ReturnType<typeof truncate> {
-  return truncate(value, MAX_VALUE_LENGTH);
 }
 
 export function pre(text: Content): Html {

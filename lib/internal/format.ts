@@ -11,6 +11,12 @@ export function formatJobs(count: number, state?: string): string {
   return `${formatCount(count)} ${state === undefined ? '' : `${state} `}job${count === 1 ? '' : 's'}`;
 }
 
+/** Returns "a, b and 3 more". */
+export function formatFirst(names: readonly string[], max: number): string {
+  const rest = names.length - max;
+  return names.slice(0, max).join(', ') + (rest > 0 ? ` and ${formatCount(rest)} more` : '');
+}
+
 /** Uses the largest unit that gives a number of at least 2. */
 export function formatAge(seconds: number | null): string {
   if (seconds === null) return UNKNOWN;

@@ -17,7 +17,6 @@ import {
 } from '../../internal/format.js';
 import { sleep } from '../../internal/time.js';
 import { describeOwed, owingJobs } from '../inspect/index.js';
-import type { Queue } from '../queue.js';
 import { describeMissed, QueueSchedules, type Schedule } from '../queue-schedules.js';
 import { errorEvent } from './failures/index.js';
 import { aboutJobs, commandFor, linkTo, type Scope, withAction } from './finding.js';
@@ -43,9 +42,7 @@ function checked(topic: string, message: string, count: number): Found[] {
 }
 
 export async function checkSchedules(scope: Scope): Promise<Found[]> {
-  const { schedules } = await new QueueSchedules({ connection: scope.connection } as Queue).list({
-    limit: MAX_CHECKED,
-  });
+  const { schedules } = await new QueueSchedules(scope).list({ limit: MAX_CHECKED });
   const findings: Found[] = [];
   for (const schedule of schedules) {
     const problems =

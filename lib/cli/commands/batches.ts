@@ -4,8 +4,16 @@ import { COUNTS as MEMBER_STATES, type FailedMember } from '../../features/batch
 import { oneOf } from '../../internal/options.js';
 import { TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
-import { CONNECTION, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
-import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+import { CONNECTION, pageOptions, REQUIRED, required } from '../options.js';
+import {
+  formatCount,
+  formatErrorLine,
+  formatFields,
+  formatFirst,
+  formatJobs,
+  formatTable,
+  UNKNOWN,
+} from '../terminal.js';
 import { explainEmpty } from '../unsearched.js';
 
 const COUNTS = ['total', ...MEMBER_STATES] as const;
@@ -31,13 +39,13 @@ const listCommand = command({
     },
     ...pageOptions('batches'),
   },
-  async run({ state, ...flags }, context) {
+  async run({ state, limit, cursor }, context) {
     const { terminal, connections } = context;
     const queue = await connections.open('`batch`');
     const { batches } = new QueueAdmin(queue);
-    const page = await batches.list({ state, ...pageQuery(flags) });
+    const page = await batches.list({ state, limit, cursor });
     const counts = await batches.counts();
-    if (page.batches.length === 0) explainEmpty(context, 'batches', { states: state, cursor: flags.cursor });
+    if (page.batches.length === 0) explainEmpty(context, 'batches', { states: state, cursor });
     terminal.printJson({ connection: queue.name, ...page, counts });
     const rows = [['id', 'name', 'kind', 'state', ...COUNTS, 'created at'], ...page.batches.map(rowOf)];
     terminal.printTable(rows, `no ${state} batches`, COUNTS);
@@ -86,14 +94,11 @@ const showCommand = command({
       defaultText: 'the first page',
     },
   },
-  async run({ id, state, nodesCursor, ...flags }, context) {
+  async run({ id, state, limit, nodesCursor, cursor: failedCursor }, context) {
     const { terminal } = context;
     const { connection, queue, batch, status } = await find(id, context);
-    const { members, cursor } = await batch.failed(pageQuery(flags));
-    const page = await new QueueAdmin(queue).batches.nodes(batch.id, {
-      ...pageQuery({ ...flags, cursor: nodesCursor }),
-      state,
-    });
+    const { members, cursor } = await batch.failed({ limit, cursor: failedCursor });
+    const page = await new QueueAdmin(queue).batches.nodes(batch.id, { state, limit, cursor: nodesCursor });
     const { nodes = [], cursor: next = null } = page ?? {};
     if (nodes.length === 0) explainEmpty(context, 'batches', { states: state, cursor: nodesCursor });
     terminal.printJson({
@@ -119,10 +124,7 @@ const showCommand = command({
 });
 
 function nodeRowOf({ name, job, id, queue, state, waitsFor, error, why }: ExplainedNode): string[] {
-  const unnamed = waitsFor.length - MAX_NAMED_DEPENDENCIES;
-  const names =
-    waitsFor.slice(0, MAX_NAMED_DEPENDENCIES).join(', ') +
-    (unnamed > 0 ? ` and ${formatCount(unnamed)} more` : '');
+  const names = formatFirst(waitsFor, MAX_NAMED_DEPENDENCIES);
   const detail = error
     ? formatErrorLine(error.name, error.message, MAX_ERROR_WIDTH)
     : (why ?? (names && `waits for ${names}`));

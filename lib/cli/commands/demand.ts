@@ -1,7 +1,7 @@
 import { QueueAdmin } from '../../api/index.js';
 import { command } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { formatCount, formatTable } from '../terminal.js';
+import { formatCount, formatFirst, formatTable } from '../terminal.js';
 import { explainEmpty } from '../unsearched.js';
 
 const COLUMNS = ['total', 'startable', 'running', 'held'] as const;
@@ -29,10 +29,7 @@ export const demandCommand = command({
     ]);
     if (background > 0) rows.push(['(background)', formatCount(background)]);
     terminal.print(formatTable([['queue', ...COLUMNS], ...rows, ['total', formatCount(total)]], COLUMNS));
-    const more =
-      dueSchedules.length > MAX_NAMED ? ` and ${formatCount(dueSchedules.length - MAX_NAMED)} more` : '';
-    if (dueSchedules.length > 0)
-      terminal.print(`\ndue schedules: ${dueSchedules.slice(0, MAX_NAMED).join(', ')}${more}`);
+    if (dueSchedules.length > 0) terminal.print(`\ndue schedules: ${formatFirst(dueSchedules, MAX_NAMED)}`);
     return 0;
   },
 });

@@ -7,7 +7,7 @@ import { keyIdOfArguments } from '../../encryption/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { Scheduler } from '../../features/schedules/index.js';
 import { GROUP as SCHEDULES } from '../../features/schedules/schedule-record.js';
-import { formatCount } from '../../internal/format.js';
+import { formatCount, formatFirst } from '../../internal/format.js';
 import type { QueueConnection } from '../../queue/index.js';
 
 const TOPIC = 'encryption';
@@ -60,6 +60,5 @@ async function ofSchedules(connection: QueueConnection, current: readonly string
 }
 
 function listed(names: readonly string[]): string {
-  const more = names.length - MAX_NAMES;
-  return names.toSorted().slice(0, MAX_NAMES).join(', ') + (more > 0 ? ` and ${formatCount(more)} more` : '');
+  return formatFirst(names.toSorted(), MAX_NAMES);
 }

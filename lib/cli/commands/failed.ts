@@ -27,7 +27,6 @@ import {
   IDS,
   olderThanOption,
   pageOptions,
-  pageQuery,
   queuesOption,
   required,
 } from '../options.js';
@@ -65,10 +64,6 @@ function assertIdsAlone(ids: unknown, hasFilter: boolean): void {
     throw usageError('--id cannot be combined with a filter or with --dry-run.');
 }
 
-function inQueue(queue: string | undefined): { readonly queue?: string } {
-  return queue === undefined ? {} : { queue };
-}
-
 const listCommand = command({
   name: 'failed list',
   summary: 'Lists failed jobs, newest first.',
@@ -80,7 +75,7 @@ const listCommand = command({
     ...FILTER_OPTIONS,
     ...pageOptions('jobs', ', per queue if --queue is set'),
   },
-  async run({ queues, ...flags }, context) {
+  async run({ queues, limit, ...flags }, context) {
     const { terminal, connections } = context;
     const hasSeveralQueues = queues !== undefined && queues.length > 1;
     if (flags.cursor !== undefined && hasSeveralQueues)
@@ -91,7 +86,7 @@ const listCommand = command({
     const jobs: FailedReport[] = [];
     let cursor: string | null = null;
     for (const name of queues ?? [undefined]) {
-      const query = { ...pageQuery(flags), ...inQueue(name), filter: filterOf(flags) };
+      const query = { queue: name, limit, cursor: flags.cursor, filter: filterOf(flags) };
       let page = await failed.list(query);
       while (page.jobs.length === 0 && page.cursor !== null)
         page = await failed.list({ ...query, cursor: page.cursor });
@@ -140,7 +135,7 @@ const showCommand = command({
     assertQueueNamed(queue, name);
     const jobs: object[] = [];
     for (const id of wanted) {
-      const job = await failed.find(id, inQueue(name));
+      const job = await failed.find(id, { queue: name });
       if (job === null) terminal.note(`${id}: no such failed job`);
       else jobs.push({ ...reportOf(job), ...(showArgs && payloadOf(job)) });
     }
@@ -218,7 +213,7 @@ const retryCommand = command({
     if (ids !== undefined) {
       const jobs: { id: string; outcome: RetryOutcome }[] = [];
       for (const id of ids) {
-        const outcome = await failed.retry(id, inQueue(queues?.[0]));
+        const outcome = await failed.retry(id, { queue: queues?.[0] });
         jobs.push({ id, outcome });
         terminal.print(`${id}: ${RETRY_OUTCOMES[outcome]}`);
       }
@@ -228,7 +223,7 @@ const retryCommand = command({
     }
     const total = { retried: 0, duplicates: 0 };
     const retry = async (name?: string): Promise<void> => {
-      const { retried, duplicates } = await failed.retryAll(inQueue(name));
+      const { retried, duplicates } = await failed.retryAll({ queue: name });
       total.retried += retried;
       total.duplicates += duplicates;
     };
@@ -265,7 +260,7 @@ const forgetCommand = command({
     assertQueueNamed(queue, name);
     const jobs: { id: string; forgotten: boolean }[] = [];
     for (const id of wanted) {
-      const forgotten = await failed.forget(id, inQueue(name));
+      const forgotten = await failed.forget(id, { queue: name });
       jobs.push({ id, forgotten });
       terminal.print(`${id}: ${forgotten ? 'deleted' : 'no such failed job'}`);
     }

@@ -8,7 +8,7 @@ import {
   type CommandContext,
   CommandRefusedException,
 } from '../command.js';
-import { CONNECTION, FORCE, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
+import { CONNECTION, FORCE, pageOptions, REQUIRED, required } from '../options.js';
 import { formatErrorLine, formatFields, formatTable, UNKNOWN } from '../terminal.js';
 import { explainEmpty } from '../unsearched.js';
 
@@ -24,11 +24,11 @@ const listCommand = command({
   summary: 'Lists schedules with their next run times and recent outcomes.',
   details: ['A schedule from code is listed once a worker that declares it has started. Times are in UTC.'],
   options: { connection: CONNECTION, ...pageOptions('schedules') },
-  async run(flags, context) {
+  async run({ limit, cursor }, context) {
     const { terminal } = context;
     const { connection, schedules } = await open(context);
-    const page = await schedules.list(pageQuery(flags));
-    if (page.schedules.length === 0) explainEmpty(context, 'schedules', { cursor: flags.cursor });
+    const page = await schedules.list({ limit, cursor });
+    if (page.schedules.length === 0) explainEmpty(context, 'schedules', { cursor });
     terminal.printJson({ connection, ...page });
     const titles = [
       'name',
@@ -117,7 +117,7 @@ const runCommand = command({
   ],
   options,
   async run(flags, context) {
-    const { connection, schedules, name, source, schedule } = await find(flags.name, context);
+    const { connection, schedules, name, schedule } = await find(flags.name, context);
     if (schedule.retired)
       context.terminal.note(`warning: "${name}" is retired. Its job waits until a worker declares it again.`);
     const id = await schedules.runNow(name);
@@ -126,7 +126,9 @@ const runCommand = command({
         `No job was pushed for "${name}", because another job has the same unique key. Try again when it has ended.`,
       );
     }
-    context.terminal.print(`"${name}": ${source === 'code' ? 'a worker will push' : 'pushed'} job ${id}`);
+    context.terminal.print(
+      `"${name}": ${schedule.source === 'code' ? 'a worker will push' : 'pushed'} job ${id}`,
+    );
     context.terminal.printJson({ connection, schedule: name, id });
     return 0;
   },
@@ -138,8 +140,8 @@ const removeCommand = command({
   options: { ...options, force: FORCE },
   async run(flags, context) {
     const { terminal } = context;
-    const { connection, schedules, name, source, schedule } = await find(flags.name, context);
-    if (source === 'code' && !schedule.retired)
+    const { connection, schedules, name, schedule } = await find(flags.name, context);
+    if (schedule.source === 'code' && !schedule.retired)
       terminal.note(
         `warning: A worker that still declares "${name}" stores it again. To stop it, pause it instead.`,
       );
@@ -170,7 +172,7 @@ async function find(flag: string | undefined, context: CommandContext) {
   const name = required('name', flag);
   const { connection, schedules } = await open(context);
   const schedule = await schedules.get(name);
-  if (schedule !== null) return { connection, schedules, name, schedule, source: schedule.source };
+  if (schedule !== null) return { connection, schedules, name, schedule };
   explainEmpty(context, 'schedules');
   throw new CommandRefusedException(
     `The connection "${connection}" has no schedule "${name}". Run \`schedules list\` to see the names.`,

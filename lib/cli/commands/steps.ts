@@ -5,7 +5,7 @@ import { Steps } from '../../features/steps/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { TEXT } from '../../module/configuration/option.js';
 import { assertForced, command, type CommandContext } from '../command.js';
-import { CONNECTION, FORCE, IDS, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
+import { CONNECTION, FORCE, IDS, pageOptions, REQUIRED, required } from '../options.js';
 import { formatErrorLine, formatJobs, formatMs, formatTable } from '../terminal.js';
 import { explainEmpty } from '../unsearched.js';
 
@@ -19,23 +19,19 @@ const waitingCommand = command({
     queue: { ...QUEUE, summary: 'The queue of the jobs.' },
     ...pageOptions('jobs'),
   },
-  async run({ queue, ...flags }, context) {
+  async run({ queue, limit, cursor }, context) {
     const { terminal, connections } = context;
     const opened = await connections.open('`job waiting`');
     const { steps } = new QueueAdmin(opened);
-    const [page, count] = await Promise.all([
-      steps.waiting({ queue, ...pageQuery(flags) }),
-      steps.count(queue),
-    ]);
-    if (page.jobs.length === 0)
-      explainEmpty(context, 'steps', { queues: queue, states: 'parked', cursor: flags.cursor });
+    const [page, count] = await Promise.all([steps.waiting({ queue, limit, cursor }), steps.count(queue)]);
+    if (page.jobs.length === 0) explainEmpty(context, 'steps', { queues: queue, states: 'parked', cursor });
     terminal.printJson({ connection: opened.name, ...page, count });
     const rows = page.jobs.map((job) => [job.id, job.name, job.since.toISOString(), whyWaiting(job)]);
     terminal.printTable(
       [['id', 'name', 'since', 'why'], ...rows],
       `no job is parked in the queue "${queue}"`,
     );
-    if (!terminal.isJson) terminal.noteNextPage(page.cursor);
+    terminal.noteNextPage(page.cursor);
     return 0;
   },
 });
@@ -85,11 +81,11 @@ const owingCommand = command({
   name: 'job owing',
   summary: 'Lists the jobs of all queues that have an unfinished undo, oldest first.',
   options: { connection: CONNECTION, ...pageOptions('jobs') },
-  async run(flags, context) {
+  async run({ limit, cursor }, context) {
     const { terminal, connections } = context;
     const opened = await connections.open('`job owing`');
-    const page = await new QueueAdmin(opened).steps.owing(pageQuery(flags));
-    if (page.jobs.length === 0) explainEmpty(context, 'steps', { cursor: flags.cursor });
+    const page = await new QueueAdmin(opened).steps.owing({ limit, cursor });
+    if (page.jobs.length === 0) explainEmpty(context, 'steps', { cursor });
     terminal.printJson({ connection: opened.name, ...page });
     const rows = page.jobs.map(({ id, queue, name, keptUntil, undos }) => [
       id,

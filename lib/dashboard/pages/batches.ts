@@ -37,7 +37,7 @@ export function batchesPage(visit: Visit): Page {
   const body = siteCards(visit, 'Batches and flows', async (site) => {
     await visit.assertMay('view', site, null);
     const queries = chosen
-      ? [{ state: chosen, ...(cursor && { cursor }) }]
+      ? [{ state: chosen, cursor }]
       : BATCH_STATES.map((state) => ({ state, limit: RECENT_PER_STATE }));
     const pages = await site.cached(['batches', queries], () =>
       Promise.all(queries.map((query) => site.admin.batches.list(query))),
@@ -77,7 +77,7 @@ export async function batchPage(visit: Visit): Promise<Page> {
     Promise.all([
       site.queue.batch(id).status(),
       site.admin.batches
-        .nodes(id, { state, limit: PAGE_SIZE, ...(cursor && { cursor }) })
+        .nodes(id, { state, limit: PAGE_SIZE, cursor })
         .then(
           async (found) => found && { ...found, nodes: await explainNodes(site.connection, found.nodes) },
         ),

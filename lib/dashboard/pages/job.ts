@@ -9,11 +9,11 @@ import {
 } from '../../api/index.js';
 import type { JobStart, StartOutcome } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
+import { truncate } from '../../queue/truncate.js';
 import { button } from '../actions.js';
 import {
   absoluteTime,
   badge,
-  bounded,
   card,
   empty,
   facts,
@@ -35,6 +35,7 @@ import { type Page, Rejection, type Visit } from '../visit.js';
 import { owedCard, stepsCard } from './steps.js';
 
 const MAX_CHAIN = 50;
+const MAX_VALUE_LENGTH = 2_000;
 
 /** The state whose colour an outcome borrows. */
 const OUTCOME_STATES: Partial<Record<StartOutcome, string>> = {
@@ -185,7 +186,7 @@ function valuesOf({ site, settings }: Visit, job: ExplainedJob): Content {
 }
 
 function json(value: unknown): Content {
-  return pre(JSON.stringify(bounded(value), null, 2));
+  return pre(JSON.stringify(truncate(value, MAX_VALUE_LENGTH), null, 2));
 }
 
 function progressOf(reported: ExplainedJob['progress']): Content {

@@ -33,7 +33,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const { backend } = site.connection;
   const queue = visit.required('queue');
   await visit.assertMay('view', site, queue);
-  const state = stateOf(visit, 'all');
+  const state = stateOf(visit);
   const status = () =>
     visit.read(site, ['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
   const controls = markup`<div class="columns" data-key="controls">${card(

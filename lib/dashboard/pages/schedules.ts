@@ -26,7 +26,7 @@ export function schedulesPage(visit: Visit): Page {
       const { schedules } = site.admin;
       return wanted
         ? { schedules: [(await schedules.get(wanted)) ?? []].flat(), cursor: null }
-        : schedules.list(cursor ? { cursor } : {});
+        : schedules.list({ cursor });
     });
     const rows = await visit.visible(site, page.schedules);
     const controls = ({ name, queue, paused, retired, source }: Schedule): Content => {

@@ -50,7 +50,7 @@ const QUEUED_LISTS = new Set(['ready', 'running', 'delayed']);
 const PAGE_SIZE = 25;
 
 export async function searchPage(visit: Visit): Promise<Page> {
-  const state = stateOf(visit, 'all');
+  const state = stateOf(visit);
   const { text, cursor } = visit.params;
   const looksUp = text !== undefined && !cursor && state === 'all';
   // The look-up of an id or a key can search every queue.
@@ -79,8 +79,8 @@ export async function searchPage(visit: Visit): Promise<Page> {
   };
 }
 
-export function stateOf({ params }: Visit, otherwise: string): string {
-  return LISTS.find((each) => each === params['state']) ?? otherwise;
+export function stateOf({ params }: Visit): string {
+  return LISTS.find((each) => each === params['state']) ?? 'all';
 }
 
 /** Never rejects. The tabs have no counts while a filter is set, because those would not be the numbers of its matches. */

@@ -50,7 +50,7 @@ export interface BatchPageOptions {
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. */
-  readonly cursor?: string;
+  readonly cursor?: string | undefined;
 }
 
 /** The options of `batches.list()`. */

@@ -1,5 +1,5 @@
 // Finds the names that running deployments use for different things. A rolling deploy looks the same until its old workers stop.
-import { formatCount, formatWhen } from '../../internal/format.js';
+import { formatFirst, formatWhen } from '../../internal/format.js';
 import type { Deployment, ScheduledJob } from './deployment-record.js';
 import { newestPlan, type ScheduleState } from './schedule-record.js';
 
@@ -31,15 +31,13 @@ export function classClashes(own: Deployment, other: Deployment): NameClash[] {
     byQueues.getOrInsert(key, { queues: [queue, otherQueue], names: [] }).names.push(name);
   }
   return [...byQueues].map(([key, { queues, names }]) => {
-    const [first, ...others] = names.slice(0, MAX_NAMED_JOBS);
-    const unnamed =
-      names.length > MAX_NAMED_JOBS ? ` and ${formatCount(names.length - MAX_NAMED_JOBS)} more` : '';
+    const [first, ...others] = names;
     return {
       key,
       topic: `job name ${first}`,
       message:
         `belongs to a class on the queue "${queues[0]}" in some workers, and on "${queues[1]}" in others. ` +
-        (others.length > 0 ? `The same goes for ${others.join(', ')}${unnamed}. ` : '') +
+        (others.length > 0 ? `The same goes for ${formatFirst(others, MAX_NAMED_JOBS - 1)}. ` : '') +
         'Its run-time schedules and inbox rows can reach the wrong handler',
       fix: `give each application's class its own name, with @Job({ name: '…' }). ${OF_A_DEPLOY}`,
       queues,

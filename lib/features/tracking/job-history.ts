@@ -26,7 +26,7 @@ export interface HistoryListOptions {
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. */
-  readonly cursor?: string;
+  readonly cursor?: string | undefined;
 }
 
 const LIST_OPTIONS = strictOptions({
