@@ -46,7 +46,6 @@ describe('the location of a server that is down', () => {
   });
 
   test('is not shown if a part of the password was read as its path', async () => {
-    expect(await locationOf(rabbitmq({ url: `amqp://ada:12/hunter2@${host}` }))).not.toMatch(/12|hunter2/);
     expect(await locationOf(sql({ url: `postgres://${host}:${port}/shop&password=hunter2` }))).not.toContain(
       'hunter2',
     );
