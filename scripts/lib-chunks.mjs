@@ -17,7 +17,11 @@ const WITHOUT_NEST = [
 ];
 
 /** The module validates these options before it loads their backend. Apart, they do not take the name of its chunk. */
-const BACKEND_OPTIONS = ['backends/rabbitmq/rabbitmq.options.js', 'backends/sqs/sqs.options.js'];
+const BACKEND_OPTIONS = [
+  'backends/rabbitmq/rabbitmq.options.js',
+  'backends/redis/redis-url.js',
+  'backends/sqs/sqs.options.js',
+];
 
 /** Returns the chunk of a module, or null if the bundler should place it by the import paths that need it. */
 export function sharedChunkOf(path) {
