@@ -35,7 +35,11 @@ export default defineConfig({
       AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: 'true',
     },
     tags: [
-      { name: 'fast', description: 'Needs no server, so the servers tier skips it when it runs its file.' },
+      { name: 'no-server', description: 'Needs no server, so a run that tests only servers skips it.' },
+      {
+        name: 'property',
+        description: 'A property test, which the release tier repeats with a random seed.',
+      },
       {
         name: 'release',
         description: 'Slow, or dependent on the speed of the machine. Only `npm run test:release` runs it.',

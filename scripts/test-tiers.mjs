@@ -1,7 +1,7 @@
 // What each test tier runs. A step returns `{ passed, failed }`, or null when the filters leave it nothing to do.
 import { randomInt } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { checkClients } from './check-clients.mjs';
 import { checkDependencies } from './check-dependencies.mjs';
@@ -25,69 +25,29 @@ import { runSimulation } from './test-simulation.mjs';
 import { inKinds } from './test-steps.mjs';
 import { runVitest } from './vitest.mjs';
 
-const sourceOf = (file) => readFileSync(file, 'utf8');
-
-/** Whether a file matches, or imports a file of test/ that does, directly or not. */
-function reaches(file, matches, seen = new Set()) {
-  if (seen.has(file) || !file.startsWith(join(root, 'test')) || !existsSync(file)) return false;
-  if (matches(file)) return true;
-  seen.add(file);
-  return [...sourceOf(file).matchAll(/^(?!import type ).* from '(\.[^']+)\.js';$/gm)].some(([, path]) =>
-    reaches(join(dirname(file), `${path}.ts`), matches, seen),
-  );
-}
-
-/** How the steps choose their files. */
-const fileIs = {
-  perBackend: (file) => reaches(file, (each) => each === join(root, 'test/support/servers.ts')),
-  releaseOnly: (file) => /@module-tag release\b/.test(sourceOf(file)),
-  versioned: (file) => /@module-tag versions\b/.test(sourceOf(file)),
-  // A helper or an expression may set the tag. A file too many only costs time, but one too few would never run.
-  tagged: (file) => reaches(file, (each) => /(@module-tag |\[.*')release\b/.test(sourceOf(each))),
-  alone: (file) => /tags: .*'alone'/.test(sourceOf(file)),
-  seeded: (file) => sourceOf(file).includes("from 'fast-check'"),
-};
-
-function testFilesIn(folder) {
-  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-    const path = join(folder, entry.name);
-    if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : testFilesIn(path);
-    return path.endsWith('.test.ts') ? [path] : [];
-  });
-}
-
-async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {}, ...options }) {
+/** Runs the tests that match `tags`. vitest.config.ts describes each tag. */
+async function vitest({ backends, vitestArguments }, { tags, builds, env = {}, ...options }) {
   await ensureBuilt(...builds);
-  const excluded = testFilesIn(join(root, 'test')).filter((file) => !files(file));
-  const exclusions = excluded.map((file) => `--exclude=${relative(root, file)}`);
-  return runVitest([`--tagsFilter=${tags}`, '--passWithNoTests', ...exclusions, ...vitestArguments], {
+  // A test that needs no server counts as a test of the embedded backends.
+  const filter = backends.some((name) => EMBEDDED.includes(name)) ? tags : `(${tags}) && !no-server`;
+  return runVitest([`--tagsFilter=${filter}`, '--passWithNoTests', ...vitestArguments], {
     env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') },
     ...options,
   });
 }
 
 function serverTests(run, options = {}) {
-  const files = (file) => fileIs.perBackend(file) && !fileIs.releaseOnly(file);
   // These tests wait for servers more than those of the fast tier, so one more of them fits on two cores.
   const isSet = run.vitestArguments.some((argument) => /^--max-?workers/i.test(argument));
   const vitestArguments = [...(isSet ? [] : ['--maxWorkers=4']), ...run.vitestArguments];
   const builds = ['sample', 'fixtures', 'faults'];
-  return vitest({ ...run, vitestArguments }, { files, tags: '!release && !fast', builds, ...options });
-}
-
-/** A test of the servers tier that runs without any backend would also run in the fast tier. */
-async function checkTiers() {
-  const { tests, failed } = await serverTests({ backends: [], vitestArguments: [] });
-  const repeated = tests.filter(({ status }) => status === 'passed');
-  for (const { fullName } of repeated)
-    console.error(`"${fullName}" runs in two tiers. Gate it with isTested(), or tag it "fast".`);
-  return repeated.length + failed === 0 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 };
+  return vitest({ ...run, vitestArguments }, { tags: '!release', builds, ...options });
 }
 
 /** Runs the tests of a folder that has its own vitest config, because they need the libraries of another package. */
 function testsOfFolder(folder, run) {
   const vitestArguments = [`--config=${folder}/vitest.config.ts`, ...run.vitestArguments];
-  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
+  return vitest({ ...run, vitestArguments }, { tags: '!release', builds: ['lib'] });
 }
 
 /** Installs the package that the steps `orms` and `recipes` share, unless it is current. */
@@ -158,8 +118,7 @@ async function versionTests(run) {
     const backends = available.filter((name) => run.backends.includes(name));
     if (backends.length === 0) continue;
     const options = {
-      files: (file) => fileIs.perBackend(file) && (!fileIs.releaseOnly(file) || fileIs.versioned(file)),
-      tags: '(!release || versions) && !fast',
+      tags: '!release || versions',
       env: { KINETIS_TEST_SERVER: spec },
       launch: runNodeContained,
     };
@@ -170,24 +129,19 @@ async function versionTests(run) {
   return sum(counts);
 }
 
-/** With `--backend`, a file that does not depend on the backend counts as a test of `memory`. */
-const concerns = (run, file) => fileIs.perBackend(file) || run.backends.includes('memory');
-
 function taggedTests(run) {
-  const files = (file) => fileIs.tagged(file) && concerns(run, file);
-  return vitest(run, { files, tags: 'release && !alone', builds: ['sample', 'fixtures', 'faults'] });
+  return vitest(run, { tags: 'release && !alone', builds: ['sample', 'fixtures', 'faults'] });
 }
 
 function aloneTests(run) {
   const vitestArguments = ['--no-file-parallelism', ...run.vitestArguments];
-  return vitest({ ...run, vitestArguments }, { files: fileIs.alone, tags: 'alone', builds: ['lib'] });
+  return vitest({ ...run, vitestArguments }, { tags: 'alone', builds: ['lib'] });
 }
 
 function randomSeedTests(run) {
   const seed = process.env.KINETIS_TEST_SEED ?? String(randomInt(2 ** 31));
   console.log(`Property tests with KINETIS_TEST_SEED=${seed}`);
-  const files = (file) => fileIs.seeded(file) && concerns(run, file);
-  return vitest(run, { files, tags: '!release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } });
+  return vitest(run, { tags: 'property && !release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } });
 }
 
 /** A run this short cannot rule out slow growth. The soak then exits with code 2, which passes here. */
@@ -251,7 +205,6 @@ const RELEASE_KINDS = {
   'self-tests': {
     title: 'Tests of tests',
     steps: {
-      tiers: general(checkTiers),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),
       mutants: script(runMutants),
     },
@@ -266,7 +219,6 @@ export const TIERS = {
     steps: {
       tests: (run) =>
         vitest(run, {
-          files: (file) => !fileIs.releaseOnly(file),
           tags: '!release',
           builds: ['sample', 'fixtures'],
           reporter: './scripts/quiet-reporter.mjs',

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test, vi } from 'vitest';
 import { defineJob } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';

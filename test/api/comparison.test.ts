@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { compare } from '../../lib/api/findings/comparison.js';
 import { DIMENSIONS, RowCounter } from '../../lib/features/monitoring/index.js';

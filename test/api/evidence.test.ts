@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // A finding names the class, group, worker, version or queue in which an incident is concentrated, and no other.
 import { expect, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { createHash } from 'node:crypto';
 import { BadRequestException, HttpException } from '@nestjs/common';
 import { expect, onTestFinished, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each pair of a healthy queue and an incident looks alike at first. Findings must tell them apart, and report one event once.
 import { describe, expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each incident lets workers run for a long virtual time.
 // Stages incidents in virtual time. Each must be on the overview, with a link that leads to one of its jobs.

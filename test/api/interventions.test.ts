@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Pauses and overrides in the findings, and the actions that findings offer.
 import { expect, it } from 'vitest';
 import { withAction } from '../../lib/api/findings/finding.js';

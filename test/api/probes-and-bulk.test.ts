@@ -57,7 +57,7 @@ async function connectionCheckOf(backend: BackendFactory) {
 }
 
 describe('connectionCheck()', () => {
-  it('uses count() on a custom backend', { tags: ['fast'] }, async () => {
+  it('uses count() on a custom backend', { tags: ['no-server'] }, async () => {
     const count = () => Promise.reject(new Error('No.'));
     const check = await connectionCheckOf(async (context) =>
       Object.assign(await memory()(context), PLAIN, { count }),

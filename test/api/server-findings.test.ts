@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { checkedBacklogs } from '../../lib/api/findings/index.js';
 import { timed } from '../../lib/contract/request-timing.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { Queue } from '../../lib/bullmq.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { appRoutes } from '@bull-board/api/dist/routes.js';
 import { type INestApplication, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, test } from 'vitest';
 import type { BackendFactory, QueueBackend } from '../../lib/contract/index.js';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { Queue, QueueConsumer, QueueSchedules } from '../../lib/api/index.js';
 import { memory, provideJobs } from '../../lib/index.js';

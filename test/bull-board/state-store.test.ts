@@ -47,7 +47,7 @@ async function open(providers: Provider[] = [], options = {}, backend = memory({
 
 test(
   'a job shows its progress while it runs, and its redacted result afterwards',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { board, queue } = await open();
     const [started, finish] = [deferred<void>(), deferred<void>()];
@@ -77,7 +77,7 @@ test(
 
 test(
   'deleting a waiting job cancels it, and the pages of completed jobs include it, newest first',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { board, queue } = await open();
     const ids: string[] = [];
@@ -101,7 +101,7 @@ test(
 
 test(
   'a job is found only in its own queue, and not after an operator has deleted it from the failed jobs',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { board, queue } = await open([], { queues: { default: ['other'] } });
     const [succeeded, failed] = [await queue.push(new Export('ok')), await queue.push(new Export('fails'))];
@@ -116,7 +116,7 @@ test(
 
 test(
   'a backend that cannot list jobs shows tracked failures from the history, and cancels a job by id',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const limited: BackendFactory = async (context) => {
       const backend = await memory({ stateStore: true })(context);
@@ -142,7 +142,7 @@ test(
 
 test(
   'schedules are listed without arguments, and only a run-time one can be removed',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const declared = provideSchedules({
       name: 'nightly',
@@ -178,7 +178,7 @@ test(
   },
 );
 
-test('a read-only dashboard cannot remove a schedule', { tags: ['fast'] }, async () => {
+test('a read-only dashboard cannot remove a schedule', { tags: ['no-server'] }, async () => {
   const { board, schedules } = await open([], { readOnly: true });
   await schedules.upsert('digest', { everySeconds: 60, job: new Export('digest') });
   expect((await board.put(`/queues/${QUEUE}/job-schedulers/digest/remove`)).status).toBe(405);
@@ -187,7 +187,7 @@ test('a read-only dashboard cannot remove a schedule', { tags: ['fast'] }, async
 
 test(
   'while the state store is down, stored jobs are still shown, and its error is not',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { board, queue } = await open();
     const id = await queue.push(new Export('waits'));
@@ -240,7 +240,7 @@ describeOnEachSite('the dashboard', (servers) => {
 
 test(
   'a job names its batch or flow, and deleting the last member ends its batch',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { board, queue } = await open();
     const flow = await queue.flow({

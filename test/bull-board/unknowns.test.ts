@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { Queue } from '../../lib/api/index.js';
 import { memory, provideJobs } from '../../lib/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { BULL_BOARD } from '../../lib/bull-board/bull-board-queues.js';
 import { isInRange } from '../../lib/internal/peer.js';

@@ -19,7 +19,7 @@ const pattern = '0 0 29 2 *';
 
 test.for([{ pattern }, { pattern, utc: true }, { every: HOUR, endDate: '2999-01-01' }])(
   'a job that repeats with %j is removed by the fields that are listed',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   (repeat) =>
     run(async ({ queue }) => {
       for (const jobId of ['a', 'b']) await queue.add('poll', {}, { jobId, repeat });
@@ -36,7 +36,7 @@ test.for([{ pattern }, { pattern, utc: true }, { every: HOUR, endDate: '2999-01-
 
 test(
   'a repeatable job that is stored under an earlier kind of key is not added twice',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   () =>
     run(async (p) => {
       await p.queue.upsertJobScheduler(`poll:a:::${pattern}`, { pattern }, { name: 'poll' });
@@ -52,7 +52,7 @@ test(
     }),
 );
 
-test('an outage emits ioredis:close and a connection error', { tags: ['fast'] }, async () => {
+test('an outage emits ioredis:close and a connection error', { tags: ['no-server'] }, async () => {
   let isDown = false;
   const app = (await openServer())((_name, call) =>
     isDown ? Promise.reject(new ConnectionFailed('down')) : call(),

@@ -1,4 +1,4 @@
-// @module-tag fast
+// @module-tag no-server
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as delayed } from 'node:timers/promises';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import * as six from 'bullmq';
 import * as five from 'bullmq-5';
 import { expect, test } from 'vitest';

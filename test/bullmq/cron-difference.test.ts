@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { createRequire } from 'node:module';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue } from '../../lib/bullmq.js';

@@ -1,4 +1,4 @@
-// @module-tag fast
+// @module-tag no-server
 import { once } from 'node:events';
 import { BullModule, getQueueToken } from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';

@@ -44,7 +44,7 @@ function queuesOn(clients: readonly (Redis | Cluster)[]) {
 }
 
 // A queue would connect to these servers, which do not exist.
-describe('ioredis clients', { tags: ['fast'] }, () => {
+describe('ioredis clients', { tags: ['no-server'] }, () => {
   const retryStrategy = () => 1;
   const lazy = (options = {}) => new Redis({ lazyConnect: true, ...options });
   const cluster = (port = 1, redisOptions = {}) =>

@@ -34,7 +34,7 @@ describe.runIf(isTested('redis'))("an application's test with fake timers", () =
 
 test(
   'fake timers that were discarded do not stop the polls of a later object',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const [interval, connection] = [new SharedInterval(1), {}];
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { Queue } from '../../lib/bullmq.js';

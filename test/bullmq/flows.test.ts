@@ -1,4 +1,4 @@
-// @module-tag fast
+// @module-tag no-server
 import { expect, onTestFinished, test } from 'vitest';
 import { FlowProducer, Queue, Worker } from '../../lib/bullmq.js';
 import { defineJob, InvalidQueueArgumentException, memory, UnknownBatchException } from '../../lib/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { addJobs } from '../../lib/bullmq/jobs/add-jobs.js';
 import { findNative } from '../../lib/bullmq/jobs/find-jobs.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The release step `applications` also compiles and runs test/package/bullmq-switch with older versions of BullMQ.
 import { resolve } from 'node:path';
 import ts from 'typescript';

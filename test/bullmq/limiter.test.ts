@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { rateMarginMs } from '../../lib/contract/index.js';
 import { sleep } from '../../lib/internal/time.js';

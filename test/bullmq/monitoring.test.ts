@@ -9,7 +9,7 @@ import { newPrefix, onBullMq, type Scenario, useSite } from './support/program.j
 
 const memory = useSite('memory');
 
-test('a worker is listed as soon as it is ready, and not after it has closed', { tags: ['fast'] }, () =>
+test('a worker is listed as soon as it is ready, and not after it has closed', { tags: ['no-server'] }, () =>
   memory.run(async (p) => {
     const worker = p.worker(async () => 1);
     await worker.waitUntilReady();
@@ -20,7 +20,7 @@ test('a worker is listed as soon as it is ready, and not after it has closed', {
   }),
 );
 
-test('client rejects on another backend', { tags: ['fast'] }, () =>
+test('client rejects on another backend', { tags: ['no-server'] }, () =>
   memory.run(({ queue }) => expect(queue.client).rejects.toThrow(InvalidQueueArgumentException)),
 );
 

@@ -113,25 +113,29 @@ test.runIf(isTested('redis'))(
   },
 );
 
-test('the same application runs on our classes', { tags: ['fast'] }, async () => {
+test('the same application runs on our classes', { tags: ['no-server'] }, async () => {
   switchNestForTest();
   await expectMail({ connection: memory(), forceDisconnectOnShutdown: true });
 });
 
-test('the telemetry of BullModule links each processor to its producer', { tags: ['fast'] }, async () => {
-  switchNestForTest();
-  const { sdk, telemetry, paths } = openTelemetry();
-  onTestFinished(() => sdk.close());
-  await expectMail({ connection: memory(), telemetry });
-  expect(paths()).toContain('add {mail}.welcome > process {mail}');
-});
+test(
+  'the telemetry of BullModule links each processor to its producer',
+  { tags: ['no-server'] },
+  async () => {
+    switchNestForTest();
+    const { sdk, telemetry, paths } = openTelemetry();
+    onTestFinished(() => sdk.close());
+    await expectMail({ connection: memory(), telemetry });
+    expect(paths()).toContain('add {mail}.welcome > process {mail}');
+  },
+);
 
 test.for([
   ['registerFlowProducer', {}],
   ['registerFlowProducerAsync', { useFactory: () => ({}) }],
 ] as const)(
   '%s() provides a producer whose trees reach the processors',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async ([register, options]) => {
     @Injectable()
     class Campaigns {
@@ -150,7 +154,7 @@ test.for([
 
 test(
   'a waiting job goes to the native handler of its name, and the others to the processor',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     class Welcome extends defineJob<{ to: string }>('welcome', { queue: '_mail_' }) {}
     @Injectable()

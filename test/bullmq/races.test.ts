@@ -16,7 +16,7 @@ const far = (ms: number) => slow(ms, (name) => !name.includes('Symbol'));
 
 test.for([{}, { limiter: { max: 1, duration: 1_200 } }])(
   'each run of a scheduler has its id and count in a slow worker with %j',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (options) => {
     const [start, runs] = [await openServer(), [] as unknown[]];
     await start().queue().upsertJobScheduler('a', { every: 50, limit: 4 });
@@ -28,7 +28,7 @@ test.for([{}, { limiter: { max: 1, duration: 1_200 } }])(
   },
 );
 
-test('trees keep the order of their calls', { tags: ['fast'] }, async () => {
+test('trees keep the order of their calls', { tags: ['no-server'] }, async () => {
   const process = (await openServer())(far(1));
   const flows = process.flows();
   await Promise.all(
@@ -39,7 +39,7 @@ test('trees keep the order of their calls', { tags: ['fast'] }, async () => {
 
 test.for(['job', 'tree'])(
   'a tree that races with a %s for its id is stored or throws',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (rival) => {
     for (let ms = 0; ms < 100; ms += 5) {
       const start = await openServer();
@@ -59,21 +59,28 @@ test.for(['job', 'tree'])(
   },
 );
 
-test('a child with removeOnComplete runs once if a repair pushes it again', { tags: ['fast'] }, async () => {
-  const [process, runs] = [(await openServer())(), [] as string[]];
-  const queue = process.queue();
-  await process
-    .flows()
-    .add(job('p', [job('a', [], { removeOnComplete: true }), job('b', [], { delay: 500 })]));
-  const { browser } = await queue.withStore((store) => store);
-  const [copy] = (await browser.listJobs({ queue: 'mail', state: 'ready', limit: 1 })).jobs;
-  const worker = process.worker(async ({ name }) => runs.push(name));
-  await ended(worker, 1);
-  await browser.store([{ ...copy, body: Buffer.from(copy.body).toString(), delaySeconds: 0 }]);
-  await ended(worker, 2);
-  expect(runs).toEqual(['a', 'b', 'p']);
-  expect(await (await queue.getJob('p')).getChildrenValues()).toEqual({ 'bull:mail:a': 1, 'bull:mail:b': 2 });
-});
+test(
+  'a child with removeOnComplete runs once if a repair pushes it again',
+  { tags: ['no-server'] },
+  async () => {
+    const [process, runs] = [(await openServer())(), [] as string[]];
+    const queue = process.queue();
+    await process
+      .flows()
+      .add(job('p', [job('a', [], { removeOnComplete: true }), job('b', [], { delay: 500 })]));
+    const { browser } = await queue.withStore((store) => store);
+    const [copy] = (await browser.listJobs({ queue: 'mail', state: 'ready', limit: 1 })).jobs;
+    const worker = process.worker(async ({ name }) => runs.push(name));
+    await ended(worker, 1);
+    await browser.store([{ ...copy, body: Buffer.from(copy.body).toString(), delaySeconds: 0 }]);
+    await ended(worker, 2);
+    expect(runs).toEqual(['a', 'b', 'p']);
+    expect(await (await queue.getJob('p')).getChildrenValues()).toEqual({
+      'bull:mail:a': 1,
+      'bull:mail:b': 2,
+    });
+  },
+);
 
 test.for(['crash', 'lost reply'])(
   'after a %s at any request, a tree is stored whole and once',
@@ -144,7 +151,7 @@ test.for(['crash', 'lost reply'])(
 
 test(
   'a parent is released if its retried child fails again while its sibling ends',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     for (let ms = 0; ms < 200; ms += 20) {
       const start = await openServer();
@@ -164,7 +171,7 @@ test(
 
 test(
   'the waiting calls of a closed queue reject, although its connection stays open',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const process = (await openServer())((name, call) =>
       name === 'pauseQueue' ? Promise.reject(new ConnectionFailed('Down.')) : call(),
@@ -179,7 +186,7 @@ test(
   },
 );
 
-test('a worker applies removeOnFail after a short outage', { tags: ['fast'] }, async () => {
+test('a worker applies removeOnFail after a short outage', { tags: ['no-server'] }, async () => {
   let failures = 0;
   const process = (await openServer())((name, call) =>
     name === 'forgetFailed' && (failures += 1) < 3 ? Promise.reject(new ConnectionFailed('Down.')) : call(),
@@ -194,7 +201,7 @@ test('a worker applies removeOnFail after a short outage', { tags: ['fast'] }, a
 
 test(
   'drain() never leaves the parent of a tree that is added meanwhile without its child',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     for (let ms = 0; ms < 100; ms += 10) {
       const start = await openServer();
@@ -210,39 +217,47 @@ test(
   },
 );
 
-test('obliterate() stops a parent that is released, but not pushed yet', { tags: ['fast'] }, async () => {
-  const [start, runs, mayPush] = [await openServer(), [] as string[], deferred()];
-  let isPushing = false;
-  await start()
-    .flows()
-    .add(job('p', [job('c')]));
-  const slowPush = start((name, call) =>
-    name === 'store' ? ((isPushing = true), mayPush.promise.then(call)) : call(),
-  );
-  const worker = slowPush.worker(async ({ name }) => runs.push(name));
-  await waitFor('the release', () => isPushing);
-  const queue = start().queue();
-  await queue.obliterate({ force: true });
-  mayPush.resolve();
-  await queue.add('last', {}, { delay: 1_000 });
-  await waitFor('the last job', () => runs.includes('last'));
-  await worker.close();
-  expect(runs).toEqual(['c', 'last']);
-});
+test(
+  'obliterate() stops a parent that is released, but not pushed yet',
+  { tags: ['no-server'] },
+  async () => {
+    const [start, runs, mayPush] = [await openServer(), [] as string[], deferred()];
+    let isPushing = false;
+    await start()
+      .flows()
+      .add(job('p', [job('c')]));
+    const slowPush = start((name, call) =>
+      name === 'store' ? ((isPushing = true), mayPush.promise.then(call)) : call(),
+    );
+    const worker = slowPush.worker(async ({ name }) => runs.push(name));
+    await waitFor('the release', () => isPushing);
+    const queue = start().queue();
+    await queue.obliterate({ force: true });
+    mayPush.resolve();
+    await queue.add('last', {}, { delay: 1_000 });
+    await waitFor('the last job', () => runs.includes('last'));
+    await worker.close();
+    expect(runs).toEqual(['c', 'last']);
+  },
+);
 
-test('a job that starts while it is replaced is not reported as removed', { tags: ['fast'] }, async () => {
-  for (let delay = 20; delay < 300; delay += 20) {
-    const [start, seen] = [await openServer(), [] as string[]];
-    const events = start()
-      .events()
-      .on('removed', () => seen.push('removed'));
-    await events.waitUntilReady();
-    const deduplication = { id: 'a', replace: true };
-    await start().queue().add('first', {}, { delay, deduplication });
-    const worker = start().worker(() => (seen.push('started'), never));
-    await start(far(10)).queue().add('second', {}, { delay: 600_000, deduplication });
-    await sleep(1_000);
-    await Promise.all([events.close(), worker.close(true)]);
-    expect(seen).toHaveLength(1);
-  }
-});
+test(
+  'a job that starts while it is replaced is not reported as removed',
+  { tags: ['no-server'] },
+  async () => {
+    for (let delay = 20; delay < 300; delay += 20) {
+      const [start, seen] = [await openServer(), [] as string[]];
+      const events = start()
+        .events()
+        .on('removed', () => seen.push('removed'));
+      await events.waitUntilReady();
+      const deduplication = { id: 'a', replace: true };
+      await start().queue().add('first', {}, { delay, deduplication });
+      const worker = start().worker(() => (seen.push('started'), never));
+      await start(far(10)).queue().add('second', {}, { delay: 600_000, deduplication });
+      await sleep(1_000);
+      await Promise.all([events.close(), worker.close(true)]);
+      expect(seen).toHaveLength(1);
+    }
+  },
+);

@@ -1,4 +1,4 @@
-// @module-tag fast
+// @module-tag no-server
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue, Worker } from '../../lib/bullmq.js';
 import { storedSchedulerOf } from '../../lib/bullmq/schedulers/stored-scheduler.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { FlowProducer, Queue, Worker } from '../../lib/bullmq.js';
 import { StoredNames } from '../../lib/features/stored-names/index.js';

@@ -1,4 +1,4 @@
-// @module-tag fast
+// @module-tag no-server
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { ended, useSite } from './support/program.js';

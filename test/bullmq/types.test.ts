@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test compiles the declarations of BullMQ and ours.
 import { resolve } from 'node:path';

@@ -39,7 +39,7 @@ describe.each(STORES)('on %s', (_, open) => {
 
 test(
   'jobs whose unique keys are in use are skipped, and later jobs are still retried',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { env, backend } = await sqliteStore();
     await failJob(backend, newJob({ queue: 'mail' }));
@@ -57,7 +57,7 @@ test.each([
   ['flush', '--force', 'flushFailed'],
 ] as const)(
   'failed %s over all queues shows the progress of a queue that takes long',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (name, flag, operation) => {
     const store = await sqliteStore();
     await failMany(store, 7);
@@ -83,7 +83,7 @@ test.each([
   ['clear --force --queue=mail,imports', 'clear', { cleared: [{ queue: 'mail', removed: 4 }] }, 'mail'],
 ] as const)(
   '%s ends between two queues at the first signal, and says what it did',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (line, operation, json, done) => {
     const store = await sqliteStore();
     await failJob(store.backend, newJob({ queue: 'alerts' }));

@@ -48,7 +48,7 @@ async function start(open: OpenStore) {
   };
 }
 
-test('a name cannot add a line or a column to a table', { tags: ['fast'] }, async () => {
+test('a name cannot add a line or a column to a table', { tags: ['no-server'] }, async () => {
   const { app, queue, text } = await start(sqliteStore);
   const name = 'one\ntwo\tthree\u2028four\u202Efive';
   const { id } = await queue.flow({ [name]: new Step('flaky') }, { name });
@@ -59,7 +59,7 @@ test('a name cannot add a line or a column to a table', { tags: ['fast'] }, asyn
   }
 });
 
-test('columns stay aligned after wide and combining characters', { tags: ['fast'] }, () => {
+test('columns stay aligned after wide and combining characters', { tags: ['no-server'] }, () => {
   expect(
     formatTable([
       ['顧客🎉', 'a'],
@@ -123,23 +123,28 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('batch list pages through the running batches, and counts each state', { tags: ['fast'] }, async () => {
-  const { queue, json, text } = await start(sqliteStore);
-  const ids: string[] = [];
-  for (const name of ['north', 'south', 'west']) ids.push((await queue.batch([new Step(name)], { name })).id);
-  await queue.batch(ids.pop()!).cancel();
+test(
+  'batch list pages through the running batches, and counts each state',
+  { tags: ['no-server'] },
+  async () => {
+    const { queue, json, text } = await start(sqliteStore);
+    const ids: string[] = [];
+    for (const name of ['north', 'south', 'west'])
+      ids.push((await queue.batch([new Step(name)], { name })).id);
+    await queue.batch(ids.pop()!).cancel();
 
-  type Page = { batches: { id: string }[]; cursor: string };
-  const first = (await json('batch list --limit=1')).json as Page;
-  const second = (await json(`batch list --cursor=${first.cursor}`)).json as Page;
-  expect(second).toMatchObject({ cursor: null, counts: { running: 2, cancelled: 1 } });
-  expect([...first.batches, ...second.batches].map(({ id }) => id).toSorted()).toEqual(ids.toSorted());
-  expect((await text('batch list')).out).toMatch(/north +batch +running +1 +1 /);
-});
+    type Page = { batches: { id: string }[]; cursor: string };
+    const first = (await json('batch list --limit=1')).json as Page;
+    const second = (await json(`batch list --cursor=${first.cursor}`)).json as Page;
+    expect(second).toMatchObject({ cursor: null, counts: { running: 2, cancelled: 1 } });
+    expect([...first.batches, ...second.batches].map(({ id }) => id).toSorted()).toEqual(ids.toSorted());
+    expect((await text('batch list')).out).toMatch(/north +batch +running +1 +1 /);
+  },
+);
 
 test(
   'the batch commands reject an unknown id, a missing id and an unknown state',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { text } = await start(sqliteStore);
     for (const action of ['show', 'cancel', 'retry', 'remove']) {
@@ -152,7 +157,7 @@ test(
 
 test(
   'doctor reports an overdue batch as a problem until a worker notices, and as a warning until it is cancelled',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { app, queue, env } = await start(sqliteStore);
     await queue.batch([], { open: true });

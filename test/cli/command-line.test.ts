@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { COMMANDS } from '../../lib/cli/run-command.js';

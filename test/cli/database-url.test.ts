@@ -12,27 +12,31 @@ import { folderWith } from './support/config-file.js';
 const run = async (argv: string[], env: Record<string, string>) =>
   commandLine(argv, { env, folder: await folderWith({}) });
 
-test('DATABASE_URL can name a SQLite file', { tags: ['fast'] }, async () => {
+test('DATABASE_URL can name a SQLite file', { tags: ['no-server'] }, async () => {
   const env = { QUEUE_CONNECTION: 'SQLite', DATABASE_URL: `file:${await temporaryFile()}` };
   expect(await run(['migrate'], env)).toMatchObject({ code: 0, err: '' });
   expect((await run(['doctor'], env)).out).toMatch(mentions('DATABASE_URL'));
 });
 
-test('the CLI warns about DATABASE_URL in a project that has MikroORM', { tags: ['fast'] }, async () => {
+test('the CLI warns about DATABASE_URL in a project that has MikroORM', { tags: ['no-server'] }, async () => {
   const env = { QUEUE_CONNECTION: 'sql', DATABASE_URL: `file:${await temporaryFile()}` };
   const { code, err } = await commandLine(['migrate'], { env });
   expect(code).toBe(0);
   expect(err).toMatch(mentions('warning', 'DATABASE_URL', 'MikroORM', 'DB_URL'));
 });
 
-test('a MikroORM that the project does not depend on causes no warning', { tags: ['fast'] }, async () => {
-  const folder = await folderWith({ 'package.json': '{ "dependencies": { "pg": "8" } }' });
-  await mkdir(join(folder, 'node_modules/@mikro-orm/core'), { recursive: true });
-  const env = { QUEUE_CONNECTION: 'sql', DATABASE_URL: `file:${await temporaryFile()}` };
-  expect(await commandLine(['migrate'], { env, folder })).toMatchObject({ code: 0, err: '' });
-});
+test(
+  'a MikroORM that the project does not depend on causes no warning',
+  { tags: ['no-server'] },
+  async () => {
+    const folder = await folderWith({ 'package.json': '{ "dependencies": { "pg": "8" } }' });
+    await mkdir(join(folder, 'node_modules/@mikro-orm/core'), { recursive: true });
+    const env = { QUEUE_CONNECTION: 'sql', DATABASE_URL: `file:${await temporaryFile()}` };
+    expect(await commandLine(['migrate'], { env, folder })).toMatchObject({ code: 0, err: '' });
+  },
+);
 
-test('an unrelated DATABASE_URL does not affect another connection', { tags: ['fast'] }, async () => {
+test('an unrelated DATABASE_URL does not affect another connection', { tags: ['no-server'] }, async () => {
   const env = {
     QUEUE_CONNECTIONS: 'default,ledger',
     QUEUE_CONNECTION: 'sql',

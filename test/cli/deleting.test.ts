@@ -15,7 +15,7 @@ function advanceHours(hours: number): void {
   onTestFinished(() => void vi.useRealTimers());
 }
 
-test('clear previews and deletes only the selected state or age', { tags: ['fast'] }, async () => {
+test('clear previews and deletes only the selected state or age', { tags: ['no-server'] }, async () => {
   const { env, backend } = await sqliteStore();
   await filled(backend);
   const clear = (flags: string) => commandLine(['clear', '--queue=mail', ...flags.split(' ')], { env });
@@ -50,7 +50,7 @@ test.each(BROKERS.filter(([name]) => name === 'rabbitmq'))(
   },
 );
 
-test('failed flush previews and deletes only the old jobs', { tags: ['fast'] }, async () => {
+test('failed flush previews and deletes only the old jobs', { tags: ['no-server'] }, async () => {
   const { env, backend } = await sqliteStore();
   await filled(backend);
   advanceHours(2);
@@ -87,7 +87,7 @@ test.each([
   '--older-than=-1d',
   '--older-than=1M',
   '--state=all',
-])('%s is a usage error, and deletes nothing', { tags: ['fast'] }, async (flag) => {
+])('%s is a usage error, and deletes nothing', { tags: ['no-server'] }, async (flag) => {
   const { env, backend } = await sqliteStore();
   await filled(backend);
   for (const command of ['clear', 'failed flush', 'history clear']) {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { job, ScheduleFixture } from '../features/schedules/support.js';
 import { commandLine, jsonOf } from './support/command-line.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { commandLine } from './support/command-line.js';
 import { folderWith, sqliteFactory } from './support/config-file.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import type { Finding } from '../../lib/contract/index.js';
 import { commandLine } from './support/command-line.js';

@@ -77,7 +77,7 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('it prints a line for each finding, with the fix below it', { tags: ['fast'] }, async () => {
+test('it prints a line for each finding, with the fix below it', { tags: ['no-server'] }, async () => {
   const { env, backend } = await sqliteStore();
   await backend.store([newJob()]);
   const argv = ['doctor', '--waited=0.000001', '--observe=0.05'];
@@ -92,7 +92,7 @@ test('it prints a line for each finding, with the fix below it', { tags: ['fast'
   expect(out.trimEnd().split('\n')).toEqual(lines);
 });
 
-test('missing tables are a problem, with the command that makes them', { tags: ['fast'] }, async () => {
+test('missing tables are a problem, with the command that makes them', { tags: ['no-server'] }, async () => {
   const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: await temporaryFile() };
   const { code, about } = await doctor(env);
   expect(code).toBe(1);
@@ -108,7 +108,7 @@ test('missing tables are a problem, with the command that makes them', { tags: [
 
 test.each(['redis', 'postgresql'])(
   'a server of %s that is unreachable is a problem, and exits with 69',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (name) => {
     const [port = 0] = await freePorts(1);
     const env: Record<string, string> =
@@ -132,7 +132,7 @@ test.each(['redis', 'postgresql'])(
   },
 );
 
-test('a configuration that cannot be used exits with 64', { tags: ['fast'] }, async () => {
+test('a configuration that cannot be used exits with 64', { tags: ['no-server'] }, async () => {
   expect((await commandLine(['doctor'], { env: {} })).code).toBe(64);
   expect((await doctor({ QUEUE_CONNECTION: 'sql' })).code).toBe(64);
 });
@@ -171,7 +171,7 @@ test.runIf(isTested('postgres'))(
   },
 );
 
-test('a backend that cannot list its queues is asked by name', { tags: ['fast'] }, async () => {
+test('a backend that cannot list its queues is asked by name', { tags: ['no-server'] }, async () => {
   const store = await sqliteStore();
   await store.backend.store([newJob()]);
   const folder = await limitedFolder(store, { listQueues: false });
@@ -188,7 +188,7 @@ test('a backend that cannot list its queues is asked by name', { tags: ['fast'] 
 
 test.each([true, false])(
   'monitoring is advised for unlisted queues only if it is off (%s)',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (monitoring) => {
     const folder = await limitedFolder(await sqliteStore(), { listQueues: false }, { monitoring });
     const { out } = await commandLine(['doctor', '--json', '--config=config.mjs', '--observe=0.05'], {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { newJob } from '../support/backends/jobs.js';
 import { commandLine, jsonOf } from './support/command-line.js';

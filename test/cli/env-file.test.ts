@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { mentions } from '../support/mentions.js';
 import { newJob } from '../support/backends/jobs.js';

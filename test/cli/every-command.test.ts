@@ -179,7 +179,7 @@ function database(driver: string, port: number): Store['env'] {
 
 test.each(NOT_REACHED)(
   'commands exit with 69 where the server of %s is unreachable',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (_, env) => {
     const [port = 0] = await freePorts(1);
     vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');

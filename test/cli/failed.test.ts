@@ -151,7 +151,7 @@ describe.each(STORES)('on %s', (_, open) => {
 
 test(
   'bytes that do not decode are shown as such, and themselves only with --show-args',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { env, backend } = await sqliteStore();
     await failJob(backend, { ...mailJob(1), body: `not JSON, ${SECRET}` });
@@ -166,14 +166,18 @@ test(
   },
 );
 
-test('an error that would steer the terminal is shown without its power', { tags: ['fast'] }, async () => {
-  const { env, backend } = await sqliteStore();
-  await failJob(backend, mailJob(1), 'no \x1b]0;title\x07 here');
-  const { out } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
-  expect(out).toContain('no \\x1b]0;title\\x07 here');
-});
+test(
+  'an error that would steer the terminal is shown without its power',
+  { tags: ['no-server'] },
+  async () => {
+    const { env, backend } = await sqliteStore();
+    await failJob(backend, mailJob(1), 'no \x1b]0;title\x07 here');
+    const { out } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
+    expect(out).toContain('no \\x1b]0;title\\x07 here');
+  },
+);
 
-test('JSON escapes the same characters, and keeps their values', { tags: ['fast'] }, async () => {
+test('JSON escapes the same characters, and keeps their values', { tags: ['no-server'] }, async () => {
   const { env, backend } = await sqliteStore();
   const message = 'no \x1b\x7f\x9b1m \u202e\u2066\u2028 é 🙂';
   await failJob(backend, mailJob(1), message);
@@ -182,7 +186,7 @@ test('JSON escapes the same characters, and keeps their values', { tags: ['fast'
   expect(JSON.stringify(JSON.parse(out))).toContain(JSON.stringify(message).slice(1, -1));
 });
 
-test('an id that is not there is named, and ends failed show with 1', { tags: ['fast'] }, async () => {
+test('an id that is not there is named, and ends failed show with 1', { tags: ['no-server'] }, async () => {
   const { env } = await sqliteStore();
   expect(await commandLine(['failed', 'show', '--id=4711'], { env })).toMatchObject({
     code: 1,
@@ -214,7 +218,7 @@ test.each([
   [['failed', 'list', '--cursor=1', '--queue=a,b'], ['--cursor']],
   [['failed', 'list', '--cursor=x'], ['cursor']],
   [['failed', 'list', '--limit=0'], ['--limit']],
-])('%j is a usage error', { tags: ['fast'] }, async (argv, facts) => {
+])('%j is a usage error', { tags: ['no-server'] }, async (argv, facts) => {
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
@@ -223,7 +227,7 @@ test.each([
 
 test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'], ['flush', '--force']])(
   'failed %s exits with 1 where the backend keeps none',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (...argv) => {
     const folder = await limitedFolder(await sqliteStore(), { failedJobs: 'no' });
     const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
@@ -239,7 +243,7 @@ test.each([
   ['retry', `--id=${ID}`],
   ['show', `--id=${ID}`],
   ['forget', `--id=${ID}`],
-])('failed %s asks for --queue where the backend has to scan', { tags: ['fast'] }, async (...argv) => {
+])('failed %s asks for --queue where the backend has to scan', { tags: ['no-server'] }, async (...argv) => {
   const store = await sqliteStore();
   await failJob(store.backend, mailJob(1));
   const folder = await limitedFolder(store, { failedJobs: 'scan' });

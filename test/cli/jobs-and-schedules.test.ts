@@ -174,21 +174,25 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('doctor warns of a schedule that no worker fires, unless it is paused', { tags: ['fast'] }, async () => {
-  const { env, schedules } = await start(sqliteStore);
-  await schedules.upsert('digest', { everySeconds: 60, job: new Export('digest') });
-  expect((await findingsOf(env)).about('schedules')).toMatchObject([{ level: 'ok' }]);
+test(
+  'doctor warns of a schedule that no worker fires, unless it is paused',
+  { tags: ['no-server'] },
+  async () => {
+    const { env, schedules } = await start(sqliteStore);
+    await schedules.upsert('digest', { everySeconds: 60, job: new Export('digest') });
+    expect((await findingsOf(env)).about('schedules')).toMatchObject([{ level: 'ok' }]);
 
-  vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 3_600_000 });
-  onTestFinished(() => void vi.useRealTimers());
-  expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ level: 'warning' }]);
-  await schedules.pause('digest');
-  expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ cause: 'schedule-paused' }]);
-});
+    vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 3_600_000 });
+    onTestFinished(() => void vi.useRealTimers());
+    expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ level: 'warning' }]);
+    await schedules.pause('digest');
+    expect((await findingsOf(env)).about('schedule digest')).toMatchObject([{ cause: 'schedule-paused' }]);
+  },
+);
 
 test(
   'a stored timing that upsert() rejects stays in effect, and doctor warns of it',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { env, queue, schedules } = await start(sqliteStore);
     await schedules.upsert('digest', {
@@ -215,18 +219,22 @@ test(
   },
 );
 
-test('doctor reports a corrupt schedule, and schedules list still works', { tags: ['fast'] }, async () => {
-  const { env, queue, json } = await start(sqliteStore);
-  const corrupt = { value: `{"token":"${SECRET}"`, listed: { group: 'all', position: 0 } };
-  await queue.connection.state('').update(queue.connection.timers.kind, 'broken', () => corrupt);
+test(
+  'doctor reports a corrupt schedule, and schedules list still works',
+  { tags: ['no-server'] },
+  async () => {
+    const { env, queue, json } = await start(sqliteStore);
+    const corrupt = { value: `{"token":"${SECRET}"`, listed: { group: 'all', position: 0 } };
+    await queue.connection.state('').update(queue.connection.timers.kind, 'broken', () => corrupt);
 
-  const diagnosis = await findingsOf(env);
-  expect(diagnosis.code).toBe(1);
-  expect(diagnosis.about('schedule broken')).toMatchObject([{ level: 'problem' }]);
-  const listed = await json('schedules list');
-  expect(listed).toMatchObject({
-    code: 0,
-    json: { schedules: [{ name: 'broken', error: expect.any(String) }] },
-  });
-  expect(JSON.stringify([diagnosis, listed])).not.toContain(SECRET);
-});
+    const diagnosis = await findingsOf(env);
+    expect(diagnosis.code).toBe(1);
+    expect(diagnosis.about('schedule broken')).toMatchObject([{ level: 'problem' }]);
+    const listed = await json('schedules list');
+    expect(listed).toMatchObject({
+      code: 0,
+      json: { schedules: [{ name: 'broken', error: expect.any(String) }] },
+    });
+    expect(JSON.stringify([diagnosis, listed])).not.toContain(SECRET);
+  },
+);

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { MikroORM } from '@mikro-orm/postgresql';
 import { Cluster } from 'ioredis';
 import mysql from 'mysql2/promise';

@@ -87,19 +87,19 @@ test.each(DATABASES)(
   },
 );
 
-test('several that migrate at once all end well', { tags: ['fast'] }, async () => {
+test('several that migrate at once all end well', { tags: ['no-server'] }, async () => {
   const env = await sqliteDatabase();
   const results = await Promise.all([1, 2, 3].map(() => commandLine(['migrate'], { env })));
   expect(results.map(({ code }) => code)).toEqual([0, 0, 0]);
 });
 
-test('checking the tables creates no SQLite file', { tags: ['fast'] }, async () => {
+test('checking the tables creates no SQLite file', { tags: ['no-server'] }, async () => {
   const env = await sqliteDatabase();
   for (const flag of ['--check', '--sql']) await commandLine(['migrate', flag], { env });
   expect(existsSync(env['DB_DATABASE'] ?? '')).toBe(false);
 });
 
-test('the prefix of the environment names the tables', { tags: ['fast'] }, async () => {
+test('the prefix of the environment names the tables', { tags: ['no-server'] }, async () => {
   const env: Environment = { ...(await sqliteDatabase()), QUEUE_PREFIX: 'shop_' };
   expect((await commandLine(['migrate', '--sql'], { env })).out).toContain(
     'create table if not exists shop_jobs',
@@ -114,7 +114,7 @@ test('the prefix of the environment names the tables', { tags: ['fast'] }, async
   await backend.connect();
 });
 
-test('--check prints JSON', { tags: ['fast'] }, async () => {
+test('--check prints JSON', { tags: ['no-server'] }, async () => {
   const env = await sqliteDatabase();
   const { code, out } = await commandLine(['migrate', '--check', '--json'], { env });
   expect({ code, ...(JSON.parse(out) as object) }).toEqual({
@@ -126,7 +126,7 @@ test('--check prints JSON', { tags: ['fast'] }, async () => {
   });
 });
 
-test('newer tables are left alone, and serve this code', { tags: ['fast'] }, async () => {
+test('newer tables are left alone, and serve this code', { tags: ['no-server'] }, async () => {
   const env = await sqliteDatabase();
   await commandLine(['migrate'], { env });
   const { openOrm } = await import('../support/sql/files.js');
@@ -138,12 +138,12 @@ test('newer tables are left alone, and serve this code', { tags: ['fast'] }, asy
   expect((await commandLine(['migrate', '--check'], { env })).code).toBe(0);
 });
 
-test('--check and --sql together are rejected', { tags: ['fast'] }, async () => {
+test('--check and --sql together are rejected', { tags: ['no-server'] }, async () => {
   const { code, err } = await commandLine(['migrate', '--check', '--sql'], { env: await sqliteDatabase() });
   expect({ code, err }).toEqual({ code: 64, err: expect.stringMatching(mentions('--check', '--sql')) });
 });
 
-test('a path that is not a file is reported, with exit code 69', { tags: ['fast'] }, async () => {
+test('a path that is not a file is reported, with exit code 69', { tags: ['no-server'] }, async () => {
   const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: dirname(await temporaryFile()) };
   const { code, err } = await commandLine(['migrate'], { env });
   expect(code).toBe(69);

@@ -133,29 +133,33 @@ async function sqlitePair(): Promise<{ source: Store; target: Store; env: Record
   return { source, target, env: { ...TWO, ...source.env, ...target.env } };
 }
 
-test('a job that cannot be moved is reported and requeued at the source', { tags: ['fast'] }, async () => {
-  const { source, target, env } = await sqlitePair();
-  const key = 'c'.repeat(64);
-  const held = newJob({ uniqueKey: key });
-  const broken = { ...newJob(), body: 'no JSON' };
-  const later = { ...newJob({ delaySeconds: 3_600 }), body: 'no JSON' };
-  const newer = newJob();
-  const fine = newJob();
-  await target.backend.store([newJob({ uniqueKey: key })]);
-  await source.backend.store([held, broken, later, { ...newer, header: { ...newer.header, v: 3 } }, fine]);
-  expect(await jsonOf(MOVE, { env })).toMatchObject({
-    code: 1,
-    json: { queues: [{ moved: 1, stayed: { undecodable: 2, newer: 1, 'unique-key': 1 } }] },
-  });
-  const left = await storedOn(source.backend, 'mail');
-  expect([...left.keys()].sort()).toEqual([held.id, broken.id, later.id, newer.id].sort());
-  expect([...left.values()].map(({ header }) => header?.attempts)).toEqual([0, 0, 0, 0]);
-  expect(await source.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, reserved: 0 });
-  const { out } = await commandLine(MOVE, { env });
-  expect(out.trimEnd().split('\n').slice(1)).toEqual(
-    [2, 1, 1].map((count) => expect.stringMatching(mentions(count))),
-  );
-});
+test(
+  'a job that cannot be moved is reported and requeued at the source',
+  { tags: ['no-server'] },
+  async () => {
+    const { source, target, env } = await sqlitePair();
+    const key = 'c'.repeat(64);
+    const held = newJob({ uniqueKey: key });
+    const broken = { ...newJob(), body: 'no JSON' };
+    const later = { ...newJob({ delaySeconds: 3_600 }), body: 'no JSON' };
+    const newer = newJob();
+    const fine = newJob();
+    await target.backend.store([newJob({ uniqueKey: key })]);
+    await source.backend.store([held, broken, later, { ...newer, header: { ...newer.header, v: 3 } }, fine]);
+    expect(await jsonOf(MOVE, { env })).toMatchObject({
+      code: 1,
+      json: { queues: [{ moved: 1, stayed: { undecodable: 2, newer: 1, 'unique-key': 1 } }] },
+    });
+    const left = await storedOn(source.backend, 'mail');
+    expect([...left.keys()].sort()).toEqual([held.id, broken.id, later.id, newer.id].sort());
+    expect([...left.values()].map(({ header }) => header?.attempts)).toEqual([0, 0, 0, 0]);
+    expect(await source.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, reserved: 0 });
+    const { out } = await commandLine(MOVE, { env });
+    expect(out.trimEnd().split('\n').slice(1)).toEqual(
+      [2, 1, 1].map((count) => expect.stringMatching(mentions(count))),
+    );
+  },
+);
 
 test.each([
   [{ QUEUE_STATE_STORE: 'true' }, true],
@@ -164,7 +168,7 @@ test.each([
   [{}, false],
 ])(
   'a move with %j warns that tracked jobs leave their state store: %s',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (variables, warns) => {
     const { env } = await sqlitePair();
     const { code, err } = await commandLine(MOVE, { env: { ...env, ...variables } });
@@ -172,28 +176,32 @@ test.each([
   },
 );
 
-test('a job that a worker holds stays with it', { tags: ['fast'] }, async () => {
+test('a job that a worker holds stays with it', { tags: ['no-server'] }, async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob()]);
   await source.backend.reserve(['mail'], 1);
   expect(await jsonOf(MOVE, { env })).toMatchObject({ code: 0, json: { queues: [{ moved: 1, held: 1 }] } });
 });
 
-test('only the queues that are named are moved, and --json counts each', { tags: ['fast'] }, async () => {
-  const { source, env } = await sqlitePair();
-  await source.backend.store([newJob(), newJob({ queue: 'reports' }), newJob({ queue: 'imports' })]);
-  const { out } = await commandLine([...MOVE, '--queue=mail', '--queue=imports', '--json'], { env });
-  const none = { delayed: 0, alreadyThere: 0, mayRunTwice: 0, stayed: {}, held: 0, left: 0 };
-  expect(JSON.parse(out)).toEqual({
-    from: 'default',
-    to: 'target',
-    queues: [
-      { ...none, queue: 'mail', moved: 1 },
-      { ...none, queue: 'imports', moved: 1 },
-    ],
-  });
-  expect(await source.backend.count('reports')).toMatchObject({ ready: 1 });
-});
+test(
+  'only the queues that are named are moved, and --json counts each',
+  { tags: ['no-server'] },
+  async () => {
+    const { source, env } = await sqlitePair();
+    await source.backend.store([newJob(), newJob({ queue: 'reports' }), newJob({ queue: 'imports' })]);
+    const { out } = await commandLine([...MOVE, '--queue=mail', '--queue=imports', '--json'], { env });
+    const none = { delayed: 0, alreadyThere: 0, mayRunTwice: 0, stayed: {}, held: 0, left: 0 };
+    expect(JSON.parse(out)).toEqual({
+      from: 'default',
+      to: 'target',
+      queues: [
+        { ...none, queue: 'mail', moved: 1 },
+        { ...none, queue: 'imports', moved: 1 },
+      ],
+    });
+    expect(await source.backend.count('reports')).toMatchObject({ ready: 1 });
+  },
+);
 
 test.each([
   [['move', '--to=target'], ['--from']],
@@ -206,14 +214,14 @@ test.each([
     ['move', '--from=default', '--to=ledger'],
     ['ledger', 'default', 'target'],
   ],
-])('%j is a usage error', { tags: ['fast'] }, async (argv, facts) => {
+])('%j is a usage error', { tags: ['no-server'] }, async (argv, facts) => {
   const { env } = await sqlitePair();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
   expect(err).toMatch(mentions(...facts));
 });
 
-test('a paused queue is rejected before any other is touched', { tags: ['fast'] }, async () => {
+test('a paused queue is rejected before any other is touched', { tags: ['no-server'] }, async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob({ queue: 'reports' })]);
   await commandLine(['pause', '--queue=reports'], { env });
@@ -223,17 +231,21 @@ test('a paused queue is rejected before any other is touched', { tags: ['fast'] 
   expect(await source.backend.count('mail')).toMatchObject({ ready: 1 });
 });
 
-test('a destination without tables is found before anything is touched', { tags: ['fast'] }, async () => {
-  const { source, env } = await sqlitePair();
-  await source.backend.store([newJob()]);
-  const missing = { ...env, DB_TARGET_DATABASE: '/nowhere/queue.sqlite' };
-  const { code, err } = await commandLine(MOVE, { env: missing });
-  expect(code).toBe(64);
-  expect(err).toContain('/nowhere/queue.sqlite');
-  expect([...(await storedOn(source.backend, 'mail')).values()].map(({ header }) => header?.serial)).toEqual([
-    0,
-  ]);
-});
+test(
+  'a destination without tables is found before anything is touched',
+  { tags: ['no-server'] },
+  async () => {
+    const { source, env } = await sqlitePair();
+    await source.backend.store([newJob()]);
+    const missing = { ...env, DB_TARGET_DATABASE: '/nowhere/queue.sqlite' };
+    const { code, err } = await commandLine(MOVE, { env: missing });
+    expect(code).toBe(64);
+    expect(err).toContain('/nowhere/queue.sqlite');
+    expect(
+      [...(await storedOn(source.backend, 'mail')).values()].map(({ header }) => header?.serial),
+    ).toEqual([0]);
+  },
+);
 
 test.each(STORES)('two connections to one store of %s are rejected, and no job is lost', async (_, open) => {
   const { env, backend } = await open();
@@ -267,24 +279,28 @@ async function changedFolder(
   });
 }
 
-test('jobs are requeued at the source at once if the destination fails', { tags: ['fast'] }, async () => {
-  const { source, target } = await sqlitePair();
-  await source.backend.store(Array.from({ length: 150 }, () => newJob()));
-  const folder = await changedFolder(source, target, {
-    target: `
+test(
+  'jobs are requeued at the source at once if the destination fails',
+  { tags: ['no-server'] },
+  async () => {
+    const { source, target } = await sqlitePair();
+    await source.backend.store(Array.from({ length: 150 }, () => newJob()));
+    const folder = await changedFolder(source, target, {
+      target: `
       const { ConnectionFailed } = await import(${JSON.stringify(`${process.cwd()}/lib/contract/index.ts`)});
       const error = new ConnectionFailed('the destination is down');
       let calls = 0;
       const store = (jobs) => ++calls > 1 ? Promise.resolve(jobs.map(() => ({ status: 'refused', error }))) : backend.store(jobs);
       return ${OVERRIDE}(backend, { store });`,
-  });
-  const { code, out, err } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
-  expect({ code, out }).toEqual({ code: 69, out: expect.stringMatching(mentions('mail', 100)) });
-  expect(err).toContain('the destination is down');
-  expect(await source.backend.count('mail')).toMatchObject({ ready: 50, reserved: 0 });
-});
+    });
+    const { code, out, err } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
+    expect({ code, out }).toEqual({ code: 69, out: expect.stringMatching(mentions('mail', 100)) });
+    expect(err).toContain('the destination is down');
+    expect(await source.backend.count('mail')).toMatchObject({ ready: 50, reserved: 0 });
+  },
+);
 
-test('one job that the destination rejects does not block the others', { tags: ['fast'] }, async () => {
+test('one job that the destination rejects does not block the others', { tags: ['no-server'] }, async () => {
   const { source, target } = await sqlitePair();
   const jobs = [newJob(), newJob({ args: { text: 'too large' } }), newJob()];
   await source.backend.store(jobs);
@@ -302,27 +318,31 @@ test('one job that the destination rejects does not block the others', { tags: [
   expect([...(await storedOn(source.backend, 'mail')).keys()]).toEqual([jobs[1]?.id]);
 });
 
-test('the copy of a job that a worker fetches during the move is removed', { tags: ['fast'] }, async () => {
-  const { source, target } = await sqlitePair();
-  const job = newJob({ delaySeconds: 3_600 });
-  await source.backend.store([job]);
-  const folder = await changedFolder(source, target, {
-    source: `
+test(
+  'the copy of a job that a worker fetches during the move is removed',
+  { tags: ['no-server'] },
+  async () => {
+    const { source, target } = await sqlitePair();
+    const job = newJob({ delaySeconds: 3_600 });
+    await source.backend.store([job]);
+    const folder = await changedFolder(source, target, {
+      source: `
       const removeJob = async (queue, id) => {
         await backend.promoteJob(queue, id);
         await backend.reserve([queue], 1);
         return backend.removeJob(queue, id);
       };
       return ${OVERRIDE}(backend, { removeJob });`,
-  });
-  expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
-    code: 0,
-    json: { queues: [{ moved: 0, held: 1 }] },
-  });
-  expect((await storedOn(target.backend, 'mail')).size).toBe(0);
-});
+    });
+    expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
+      code: 0,
+      json: { queues: [{ moved: 0, held: 1 }] },
+    });
+    expect((await storedOn(target.backend, 'mail')).size).toBe(0);
+  },
+);
 
-test('a signal stops it after a batch, and a second run continues', { tags: ['fast'] }, async () => {
+test('a signal stops it after a batch, and a second run continues', { tags: ['no-server'] }, async () => {
   const { source, target, env } = await sqlitePair();
   await source.backend.store(Array.from({ length: 300 }, () => newJob()));
   const stop = new AbortController();

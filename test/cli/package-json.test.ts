@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test starts the built command.
 import { existsSync, mkdirSync } from 'node:fs';

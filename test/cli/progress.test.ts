@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { Progress } from '../../lib/cli/progress.js';
 import { Terminal } from '../../lib/cli/terminal.js';

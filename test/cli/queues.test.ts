@@ -54,7 +54,7 @@ test.each([
   ['failed', 'flush', '--force'],
 ])(
   '%s warns of a queue that has no jobs, and names a similar one (%#)',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (...argv) => {
     const { env, backend } = await sqliteStore();
     await backend.store([newJob()]);
@@ -68,7 +68,7 @@ test.each([
 
 test.each([['stats'], ['failed', 'list'], ['doctor']])(
   '%s warns only of a name that is close to another',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (...argv) => {
     const { env, backend } = await sqliteStore();
     await backend.store([newJob()]);
@@ -79,7 +79,7 @@ test.each([['stats'], ['failed', 'list'], ['doctor']])(
 
 test(
   'an empty queue can be paused ahead of its jobs, and resumed without a warning',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { env, backend } = await sqliteStore();
     expect(await commandLine(['pause', '--queue=mail'], { env })).toMatchObject({ code: 0 });
@@ -96,7 +96,7 @@ test.each([
   ['pause', '--queue=mail,a.b'],
 ])(
   '%s without valid queues is a usage error, and touches nothing (%#)',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (...argv) => {
     const { env, backend } = await sqliteStore();
     await filled(backend);
@@ -113,7 +113,7 @@ test.each([
   [['resume', '--queue=mail'], { pause: false }],
 ])(
   '%j on a backend that cannot exits with 1, and touches nothing',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (argv, capabilities) => {
     const store = await sqliteStore();
     await filled(store.backend);

@@ -66,7 +66,7 @@ test.each(STORES)('stats --watch shows how fast the counts change, on %s', async
 
 test(
   'stats --watch draws in one place on a terminal, and block by block elsewhere',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { env, backend } = await sqliteStore();
     await filled(backend);
@@ -96,7 +96,7 @@ test.each([
     ['stats', '--queue=mail', '--queue=mail'],
     ['--queue', 'mail'],
   ],
-])('%j is a usage error', { tags: ['fast'] }, async (argv, facts) => {
+])('%j is a usage error', { tags: ['no-server'] }, async (argv, facts) => {
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });

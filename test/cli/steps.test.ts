@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Site } from '../features/steps/support.js';
 import { owingJob, rejectWakeUp } from '../support/stuck-steps.js';

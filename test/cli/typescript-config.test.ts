@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Each test starts the built command, because vitest would compile the TypeScript files itself.
 import { mkdir, symlink } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';

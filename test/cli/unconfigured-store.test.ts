@@ -79,7 +79,7 @@ test.each(STORES)('cancelling and clearing end the members of a batch on %s', as
   expect(await batch.status()).toMatchObject({ pending: 0 });
 });
 
-describe("a store on the connection's own server is found", { tags: ['fast'] }, () => {
+describe("a store on the connection's own server is found", { tags: ['no-server'] }, () => {
   test('by a parked job', async () => {
     const { app, env, queue, cli } = await start(await sqliteStore());
     const id = await queue.push(new Order());
@@ -129,7 +129,7 @@ describe("a store on the connection's own server is found", { tags: ['fast'] }, 
 describe('if the store is not found', () => {
   test(
     'every change to a job with records is rejected, until the store is turned off',
-    { tags: ['fast'] },
+    { tags: ['no-server'] },
     async () => {
       const { queue, cli, fail } = await start(await sqliteStore(), { stateStore: 'state' });
       const failed = await fail(new Tracked());
@@ -158,7 +158,7 @@ describe('if the store is not found', () => {
     },
   );
 
-  test('changes that select no such job still work', { tags: ['fast'] }, async () => {
+  test('changes that select no such job still work', { tags: ['no-server'] }, async () => {
     const { queue, cli, fail } = await start(await sqliteStore(), { stateStore: 'state' });
     await fail(new Tracked());
     const failed = await fail(new Plain());
@@ -174,7 +174,7 @@ describe('if the store is not found', () => {
       expect({ line, ...(await cli(line)) }).toMatchObject({ line, code: 0 });
   });
 
-  test('a missing job comes with the variable to set', { tags: ['fast'] }, async () => {
+  test('a missing job comes with the variable to set', { tags: ['no-server'] }, async () => {
     const { app, queue, cli } = await start(await sqliteStore(), { stateStore: 'state' });
     const id = await queue.push(new Order());
     await drain(app);
@@ -182,7 +182,7 @@ describe('if the store is not found', () => {
       expect(await cli(line)).toMatchObject(REJECTED);
   });
 
-  test('the dashboard rejects the change too', { tags: ['fast'] }, async () => {
+  test('the dashboard rejects the change too', { tags: ['no-server'] }, async () => {
     const { env, queue } = await start(await sqliteStore(), { stateStore: 'state' });
     const id = await queue.push(new Tracked());
     const stop = new AbortController();
@@ -203,7 +203,7 @@ describe('if the store is not found', () => {
     expect(await queue.size('default')).toBe(1);
   });
 
-  test('the records of a connection with another name are left alone', { tags: ['fast'] }, async () => {
+  test('the records of a connection with another name are left alone', { tags: ['no-server'] }, async () => {
     const { queue, cli } = await start(await sqliteStore(), { name: 'billing' });
     const { ids } = await queue.batch([new Tracked()]);
     expect(await cli(`job cancel --id=${ids[0]}`)).toMatchObject(REJECTED);
@@ -220,7 +220,7 @@ describe('if the store is not found', () => {
     },
   );
 
-  test('a database without the state table still works', { tags: ['fast'] }, async () => {
+  test('a database without the state table still works', { tags: ['no-server'] }, async () => {
     const file = await temporaryFile();
     const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: file };
     await commandLine(['migrate'], { env });

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { Variables } from '../../lib/module/configuration/variables.js';
 import { readConnection } from '../../lib/module/environment-connections.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { clockFinding } from '../../lib/contract/findings.js';
 import { mentions } from '../support/mentions.js';

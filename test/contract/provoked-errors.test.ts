@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { Module, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

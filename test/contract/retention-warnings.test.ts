@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { RetentionWarnings } from '../../lib/contract/index.js';
 

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { areUniform } from '../../lib/contract/store.js';
 import { newJob } from '../support/backends/jobs.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { waitFor } from '../support/eventually.js';
 import { MARKUP, Pay, startDashboard } from './support.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { get as httpGet } from 'node:http';
 import { describe, expect, test } from 'vitest';
 import { ASSETS } from '../../lib/dashboard/assets.generated.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test, vi } from 'vitest';
 import { memory } from '../../lib/index.js';
 import { failJob } from '../cli/support/fail-job.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { progressBarOf } from '../../lib/dashboard/job-progress.js';
 

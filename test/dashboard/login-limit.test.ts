@@ -1,3 +1,4 @@
+// @module-tag no-server
 import type { IncomingMessage } from 'node:http';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { Login } from '../../lib/dashboard/login.js';

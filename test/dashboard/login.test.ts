@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { get as httpGet } from 'node:http';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { failJob } from '../cli/support/fail-job.js';
 import { Site, throwing } from '../features/steps/support.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The dashboard of an API that pushes jobs, and lacks their handlers.
 import type { Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { type BackendFactory, ConnectionFailed, memory } from '../../lib/index.js';
 import { failJob } from '../cli/support/fail-job.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test } from 'vitest';
 import { FlowProducer } from '../../lib/bullmq.js';
 import { DeclaredSchedule, Scheduler, withRetired } from '../../lib/features/schedules/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { Site } from '../features/steps/support.js';
 import { memoryServers } from '../support/feature-fixture.js';

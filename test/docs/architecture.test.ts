@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The architecture page is a map, so it must not fall behind the code.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';

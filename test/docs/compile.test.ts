@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { relative, resolve } from 'node:path';
 import ts from 'typescript';
 import { beforeAll, expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // To update the pages: npx vitest run test/docs/current.test.ts -u
 import { readFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';

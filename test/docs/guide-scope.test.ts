@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import manifest from '../../package.json' with { type: 'json' };
 import { RELEASED_COMMITS } from '../compat/releases.mjs';

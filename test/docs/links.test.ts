@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';

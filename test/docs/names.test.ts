@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { BOARD_OPTIONS } from '../../lib/bull-board/bull-board-queues.js';
 import { COMMANDS } from '../../lib/cli/run-command.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { Queue as BullQueue } from '../../lib/bullmq.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { execSync } from 'node:child_process';
 import { inspect } from 'node:util';
 import { describe, expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Ciphertext is a third larger. A value at its limit must still fit into its record, next to the others at theirs.
 import { expect, test } from 'vitest';
 import { MAX_STATE_BYTES } from '../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { OutcomeUnknown } from '../../lib/contract/index.js';
 import { Job } from '../../lib/jobs/index.js';

@@ -13,7 +13,7 @@ import { temporaryFile } from '../support/sql/files.js';
 import { Heavy, site } from '../worker/isolation/site.js';
 import { connect, KEY, keyed, NEW_KEY, reveals, SECRET, sharedMemory } from './support.js';
 
-const FAST = { tags: ['fast'] };
+const FAST = { tags: ['no-server'] };
 const Send = defineJob('send', { sensitive: ['token'] });
 const data = { to: 'lovelace', token: SECRET };
 

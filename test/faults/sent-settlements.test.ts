@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { SentSettlements } from './app/sent-settlements.js';
 

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { QueueSchedules } from '../../lib/api/index.js';
 import type { NewJob, StateOutcome } from '../../lib/contract/index.js';

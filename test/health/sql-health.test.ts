@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { dirname, join } from 'node:path';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { TerminusModule } from '@nestjs/terminus';
 import { Test } from '@nestjs/testing';
 import { Injectable } from '@nestjs/common';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { EveryNth } from '../../lib/internal/every-nth.js';
 

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { FreezeWatch, responds } from '../../lib/internal/freeze.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { InFlight } from '../../lib/internal/in-flight.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test, vi } from 'vitest';
 import { sleep } from '../../lib/internal/time.js';
 import { cancelLeftoverTimers } from '../support/leftover-timers.js';

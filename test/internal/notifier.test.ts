@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { NotificationThrottle } from '../../lib/internal/notifier.js';
 

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import * as v from 'valibot';
 import { expect, it, onTestFinished } from 'vitest';
 import { FAILED_JOBS } from '../../lib/contract/index.js';

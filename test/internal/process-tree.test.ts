@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { expect, onTestFinished, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { PassThrough, Writable } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';

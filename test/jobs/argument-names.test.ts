@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { minifySync, transformSync } from 'rolldown/utils';
 import ts from 'typescript';
 import { describe, expect, it } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import { EntitySchema } from '@mikro-orm/core';
 import { MikroORM } from '@mikro-orm/sqlite';
 import * as fc from 'fast-check';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { isDeepStrictEqual } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';

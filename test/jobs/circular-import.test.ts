@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test compiles and starts several programs.
 import { spawnSync } from 'node:child_process';

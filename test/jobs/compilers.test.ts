@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import * as v from 'valibot';
 import { expect, test } from 'vitest';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import 'reflect-metadata';
 import { Optional } from '@nestjs/common';
 import { transformSync } from 'rolldown/utils';

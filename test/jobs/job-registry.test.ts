@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { JobDeclarationException } from '../../lib/contract/index.js';
 import { Job, jobDefinition, JobRegistry, type JobClass, type JobOptions } from '../../lib/jobs/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Optional } from '@nestjs/common';
 import { describe, expect, it } from 'vitest';
 import { InvalidQueueArgumentException, JobDeclarationException } from '../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { defineJob, Job, type JobOptions } from '../../lib/index.js';
 import { jobDefinition } from '../../lib/jobs/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { Arg, defineJob, Job, Sensitive } from '../../lib/index.js';
 import { boot } from '../module/support/boot.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import 'reflect-metadata';
 import { inspect } from 'node:util';
 import * as v from 'valibot';

@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import { isDeepStrictEqual } from 'node:util';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { NestFactory } from '@nestjs/core';
 import { expect, it } from 'vitest';
 import { Queue } from '@kinetis/nestjs-queue';

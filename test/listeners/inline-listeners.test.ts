@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Inject, Injectable, Module, Scope } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
 import { EventEmitterModule } from '@nestjs/event-emitter';

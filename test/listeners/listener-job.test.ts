@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
 import { Arg, JobReconstructionException, UnserializableJobException } from '../../lib/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test starts a web process and a worker.
 import { afterEach, beforeEach, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Controller, Injectable, Module, Scope } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Test } from '@nestjs/testing';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Global, Inject, Injectable, Module, type OnModuleInit, Scope } from '@nestjs/common';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import { afterEach, describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable } from '@nestjs/common';
 import { describe, expect, test, vi } from 'vitest';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { ConsoleLogger, Logger } from '@nestjs/common';
 import { afterEach, expect, test, vi } from 'vitest';
 import { defaultLogger, NestWorkerLogger } from '../../lib/module/worker/default-logger.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { QueueConfigurationException } from '../../lib/index.js';
 import { readFlags } from '../../lib/module/configuration/flags.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { inspect } from 'node:util';
 import { SQSClient } from '@aws-sdk/client-sqs';
 import { Test } from '@nestjs/testing';

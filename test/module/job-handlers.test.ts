@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { inspect } from 'node:util';
 import { Inject, Injectable, type Provider, Scope } from '@nestjs/common';

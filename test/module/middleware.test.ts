@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Injectable, Module, Scope, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -47,7 +47,7 @@ describe.each([
 
 test(
   'a database that cannot be opened is not reported as one without tables',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     expect(await warningsOf({ contextName: 'not-registered' })).toEqual([
       expect.not.stringContaining('kinetis-queue migrate'),

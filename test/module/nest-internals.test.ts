@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { createRequire } from 'node:module';
 import { Injectable, Scope } from '@nestjs/common';
 import { ContextIdFactory, ModuleRef, NestApplicationContext, NestFactory } from '@nestjs/core';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { type Provider, Scope } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Scope } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { BehaviorSubject, defer, EMPTY, map, Observable, of, Subject, take, throwError } from 'rxjs';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Inject, Injectable, Module, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, describe, expect, test } from 'vitest';

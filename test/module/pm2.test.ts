@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The release step `programs` runs PM2 itself.
 import { afterEach, expect, test, vi } from 'vitest';
 import { mainScript } from '../../lib/module/worker/pm2.js';

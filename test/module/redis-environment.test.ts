@@ -49,7 +49,7 @@ function application() {
   return AppModule;
 }
 
-describe('a server that the environment describes', { tags: ['fast'] }, () => {
+describe('a server that the environment describes', { tags: ['no-server'] }, () => {
   const read = (variables: Record<string, string>) => readRedis(new Variables(variables));
 
   test.each<[string, Record<string, string>, unknown]>([
@@ -135,7 +135,7 @@ describe('a server that the environment describes', { tags: ['fast'] }, () => {
   });
 });
 
-describe('the report on Redis variables', { tags: ['fast'] }, () => {
+describe('the report on Redis variables', { tags: ['no-server'] }, () => {
   const remarks = (variables: Record<string, string>) => inspectEnvironment(variables, ['default', 'ledger']);
 
   test('they are named as used only where a connection has the driver', () => {
@@ -264,7 +264,7 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
   });
 });
 
-test('REDIS_TLS=true asks for TLS, and does not go on without it', { tags: ['fast'] }, async () => {
+test('REDIS_TLS=true asks for TLS, and does not go on without it', { tags: ['no-server'] }, async () => {
   const server = await Eavesdropper.listen({ answer: () => '-ERR this server speaks no TLS\r\n' });
   onTestFinished(() => server.close());
   const url = `redis://:pass-word@127.0.0.1:${server.port}`;

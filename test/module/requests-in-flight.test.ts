@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Nest closes its HTTP server between two of its shutdown hooks, and waits for the requests in flight.
 import { once } from 'node:events';
 import { Controller, Global, Inject, Module, Param, Post } from '@nestjs/common';

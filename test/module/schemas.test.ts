@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { randomUUID } from 'node:crypto';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import * as v from 'valibot';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, describe, expect, test, vi } from 'vitest';

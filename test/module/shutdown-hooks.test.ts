@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { memory, provideJobs, QueueWorkers } from '../../lib/index.js';
 import { useVirtualTime } from '../support/time.js';

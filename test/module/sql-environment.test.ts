@@ -41,29 +41,37 @@ function application() {
   return AppModule;
 }
 
-test('the environment alone gives a SQLite queue, opened at its first use', { tags: ['fast'] }, async () => {
-  const app = await NestFactory.createApplicationContext(application(), {
-    logger: false,
-    abortOnError: false,
-  });
-  await expect(access(file)).rejects.toMatchObject({ code: 'ENOENT' });
-  await app.close();
+test(
+  'the environment alone gives a SQLite queue, opened at its first use',
+  { tags: ['no-server'] },
+  async () => {
+    const app = await NestFactory.createApplicationContext(application(), {
+      logger: false,
+      abortOnError: false,
+    });
+    await expect(access(file)).rejects.toMatchObject({ code: 'ENOENT' });
+    await app.close();
 
-  await migrateSqlQueue({ driver: 'sqlite', file }, { tablePrefix: 'shop_' });
-  const run = start(application(), ['--once'], async (worker) => {
-    await worker.get(Queue).push(new Note('stored'));
-  });
-  expect(await run.ended).toBe(0);
-  expect((await run.app).get(Journal, { strict: false }).lines).toEqual(['stored']);
-});
+    await migrateSqlQueue({ driver: 'sqlite', file }, { tablePrefix: 'shop_' });
+    const run = start(application(), ['--once'], async (worker) => {
+      await worker.get(Queue).push(new Note('stored'));
+    });
+    expect(await run.ended).toBe(0);
+    expect((await run.app).get(Journal, { strict: false }).lines).toEqual(['stored']);
+  },
+);
 
-test('a worker on a file without tables exits with 64 and names the fix', { tags: ['fast'] }, async () => {
-  const run = start(application());
-  expect(await run.ended).toBe(64);
-  expect(JSON.stringify(run.log.event('worker.stopped'))).toMatch(/migrat/i);
-});
+test(
+  'a worker on a file without tables exits with 64 and names the fix',
+  { tags: ['no-server'] },
+  async () => {
+    const run = start(application());
+    expect(await run.ended).toBe(64);
+    expect(JSON.stringify(run.log.event('worker.stopped'))).toMatch(/migrat/i);
+  },
+);
 
-test('boot says which variables it read, and shows no value of them', { tags: ['fast'] }, async () => {
+test('boot says which variables it read, and shows no value of them', { tags: ['no-server'] }, async () => {
   const lines: string[] = [];
   const logger = Object.fromEntries(
     ['log', 'warn', 'error', 'debug', 'verbose', 'fatal'].map((level) => [
@@ -82,7 +90,7 @@ test('boot says which variables it read, and shows no value of them', { tags: ['
   expect(lines.join('\n')).not.toContain(folder);
 });
 
-describe('a database that the environment describes', { tags: ['fast'] }, () => {
+describe('a database that the environment describes', { tags: ['no-server'] }, () => {
   const read = (variables: Record<string, string>) =>
     connectionOf({ QUEUE_CONNECTION: 'sql', ...variables }).options;
 
@@ -187,7 +195,7 @@ describe('a database that the environment describes', { tags: ['fast'] }, () => 
   });
 });
 
-describe('variables as people write them', { tags: ['fast'] }, () => {
+describe('variables as people write them', { tags: ['no-server'] }, () => {
   const read = (variables: Record<string, string>, hasMikroOrm = false) =>
     connectionOf({ QUEUE_CONNECTION: 'sql', ...variables }, 'default', { hasMikroOrm });
   const DATABASE_URL = 'postgres://u:p@h/a';
@@ -390,7 +398,7 @@ describe.each(testedDrivers())('$name at $server from the environment', (driver)
   });
 });
 
-describe('DB_SSL=false', { tags: ['fast'] }, () => {
+describe('DB_SSL=false', { tags: ['no-server'] }, () => {
   const tlsOf = (variables: Record<string, string>) => {
     const { options } = connectionOf({ QUEUE_CONNECTION: 'sql', DB_SSL: 'false', ...variables });
     const { source } = sqlSettings(options as SqlOptions);

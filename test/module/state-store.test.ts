@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import {

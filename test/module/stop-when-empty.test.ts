@@ -60,7 +60,7 @@ describeOnEachSite('--stop-when-empty', (servers) => {
   });
 });
 
-describe('a worker with --stop-when-empty', { tags: ['fast'] }, () => {
+describe('a worker with --stop-when-empty', { tags: ['no-server'] }, () => {
   useVirtualTime();
 
   async function setUp(options = {}) {

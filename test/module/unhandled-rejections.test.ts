@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Module, type Provider } from '@nestjs/common';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable, Module, type OnApplicationBootstrap, type Provider } from '@nestjs/common';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import {

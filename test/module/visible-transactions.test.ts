@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { EntitySchema, MikroORM, RequestContext } from '@mikro-orm/core';
 import { Inject, Injectable, type Provider, Scope } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';

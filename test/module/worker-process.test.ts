@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { KinetisQueueModule, memory, provideJobs, Queue } from '../../lib/index.js';
 import { waitFor } from '../support/eventually.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Only a backend with the private methods of the built-in ones gets commits. Any other sees every job.
 import { Test } from '@nestjs/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';

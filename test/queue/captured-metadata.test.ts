@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { InvalidQueueArgumentException, type JobBody } from '../../lib/contract/index.js';
 import { connectQueue, KinetisQueueModule, memory, QueueConfigurationException } from '../../lib/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { ConnectionFailed, MalformedJobSettledException, QueuedJob } from '../../lib/contract/index.js';
 import { QueueConnection, type ReserveResult } from '../../lib/queue/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { ClearableQueue } from '../../lib/api/index.js';
 import { Scheduler } from '../../lib/features/schedules/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { failureOf } from '../../lib/queue/index.js';

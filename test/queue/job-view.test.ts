@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { QueuedJob } from '../../lib/index.js';
 import { FeatureFixture, memoryServers } from '../support/feature-fixture.js';

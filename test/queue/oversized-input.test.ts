@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { MAX_BODY_BYTES } from '../../lib/contract/index.js';
 import { Arg, encodeArguments, Job, jobDefinition, SizeBudget } from '../../lib/jobs/index.js';

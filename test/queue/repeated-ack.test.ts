@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { ServerRefused, type SettleOutcome, type Settlement } from '../../lib/contract/index.js';
 import { MemoryBackend } from '../../lib/backends/memory/memory-backend.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import { Job } from '../../lib/jobs/index.js';

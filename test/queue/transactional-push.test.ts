@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { type EntityManager, EntitySchema, type MikroORM } from '@mikro-orm/core';
 import { type INestApplicationContext, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Workers of one queue that know different job classes: two services, or a canary among old workers.
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { ConnectionFailed, defineJob, FailJobException, QueueWorkers } from '../../lib/index.js';

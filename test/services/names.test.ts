@@ -1,3 +1,4 @@
+// @module-tag no-server
 // Applications that give different names to the same queues, or the same name to different queues.
 import Sqlite from 'better-sqlite3';
 import { describe, expect, it, onTestFinished } from 'vitest';

@@ -106,7 +106,7 @@ describeOnEachDatabase('old failed jobs', (driver) => {
   });
 });
 
-describe('the timers of another application', { tags: ['fast'] }, () => {
+describe('the timers of another application', { tags: ['no-server'] }, () => {
   type ManualSite = Awaited<ReturnType<typeof manualSite>>;
 
   /** Starts an application with its own queue. Returns a function that lets time pass, in which only it has a worker. */

@@ -70,7 +70,7 @@ async function sharedServer() {
 const naming = (...words: string[]) =>
   expect.toSatisfy((text) => words.every((word) => text?.includes(word)));
 
-describe('applications in virtual time', { tags: ['fast'] }, () => {
+describe('applications in virtual time', { tags: ['no-server'] }, () => {
   useVirtualTime();
 
   describe('a run-time schedule whose job moves to another queue', () => {
@@ -295,7 +295,7 @@ describeOnSharedStores('a job name that two services share', (open) => {
 
 it(
   "a Worker of the BullMQ classes fires another application's schedule into its own queue",
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const servers = await memoryServers();
     const api = new FeatureFixture(servers);

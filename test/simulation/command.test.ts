@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 import { expect, it } from 'vitest';
 import { runNode } from '../../scripts/run.mjs';

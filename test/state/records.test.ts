@@ -1,3 +1,4 @@
+// @module-tag no-server
 import * as v from 'valibot';
 import { expect, it, vi } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';

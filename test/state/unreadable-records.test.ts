@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test, vi } from 'vitest';
 import type { StateWrite } from '../../lib/contract/index.js';
 import type { TimerReport } from '../../lib/state/index.js';

@@ -18,10 +18,7 @@ export function testedBackends(): readonly string[] {
   return (process.env['KINETIS_TEST_BACKENDS'] ?? 'memory,sqlite').split(',');
 }
 
-/**
- * Whether this run tests that backend. Importing this file, even indirectly, puts a test file in the servers tier too.
- * An unknown name throws, because its tests would be skipped in every tier.
- */
+/** Whether this run tests that backend. An unknown name throws, because its tests would be skipped in every tier. */
 export function isTested(backend: string): boolean {
   if (!BACKENDS.includes(backend)) {
     throw new Error(`Unknown backend "${backend}". Use one of: ${BACKENDS.join(', ')}.`);

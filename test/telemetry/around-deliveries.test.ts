@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { context, createContextKey, propagation, trace } from '@opentelemetry/api';
 import { Injectable } from '@nestjs/common';
 import { expect, test } from 'vitest';

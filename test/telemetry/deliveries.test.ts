@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { SpanKind, SpanStatusCode } from '@opentelemetry/api';
 import { beforeEach, expect, test } from 'vitest';
 import { DeferJobException, FailJobException } from '../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { memory, PushManyException, type QueueTelemetry } from '../../lib/index.js';
 import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test starts a process.
 import { readFileSync } from 'node:fs';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test } from 'vitest';
 import { memory } from '../../lib/index.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The real decorator of @nestjs/observe, which wraps every provider in a Proxy. Its module, which sends data, is not imported.
 import { types } from 'node:util';
 import { EntityManager, EntitySchema, MikroORM } from '@mikro-orm/sqlite';

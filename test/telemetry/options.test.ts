@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { context, metrics, propagation, trace } from '@opentelemetry/api';
 import { expect, test } from 'vitest';
 import { QueueException } from '../../lib/index.js';

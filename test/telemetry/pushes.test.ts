@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { context, propagation, SpanKind, SpanStatusCode } from '@opentelemetry/api';
 import { beforeEach, expect, test } from 'vitest';
 import { OutcomeUnknown } from '../../lib/index.js';

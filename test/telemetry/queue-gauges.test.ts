@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { diag, type DiagLogger } from '@opentelemetry/api';
 import { AggregationTemporality } from '@opentelemetry/sdk-metrics';
 import { afterEach, expect, test } from 'vitest';

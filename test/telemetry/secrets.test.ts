@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { Handle, Job, JobDelivery, memory, provideJobs, Sensitive } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { SpanKind } from '@opentelemetry/api';
 import { expect, onTestFinished, test, vi } from 'vitest';

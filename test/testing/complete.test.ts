@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import Sqlite from 'better-sqlite3';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { AssertionError } from 'node:assert';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { afterEach, describe, expect, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Slow: the child process compiles the library from its source.
 import { execFile } from 'node:child_process';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // A connection that is its own state store commits jobs with their records, and so must a recorded one.
 import { Test } from '@nestjs/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';

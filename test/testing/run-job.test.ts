@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { Test, type TestingModule } from '@nestjs/testing';

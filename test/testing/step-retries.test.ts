@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { Handle, Job, JobDelivery, KinetisQueueModule, memory, provideJobs, Queue } from '../../lib/index.js';

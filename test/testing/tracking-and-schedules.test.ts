@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { AssertionError } from 'node:assert';
 import type { Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

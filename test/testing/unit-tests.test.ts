@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { AssertionError } from 'node:assert';
 import { forwardRef, Injectable, Module, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

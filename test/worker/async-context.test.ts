@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect, test } from 'vitest';
 import { JobSucceeded } from '../../lib/events/index.js';

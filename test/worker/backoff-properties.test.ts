@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MAX_DELAY_SECONDS } from '../../lib/contract/index.js';

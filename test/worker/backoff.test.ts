@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import { JobReleased } from '../../lib/events/index.js';
 import { type Backoff, Job } from '../../lib/jobs/index.js';

@@ -107,7 +107,7 @@ describe.runIf(isTested('rabbitmq'))('a job that blocks until RabbitMQ closes it
   });
 });
 
-describe('after a stall', { tags: ['fast'] }, () => {
+describe('after a stall', { tags: ['no-server'] }, () => {
   const LEASE_MS = 90_000;
   const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
   beforeEach(() => void vi.useFakeTimers());

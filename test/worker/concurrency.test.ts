@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { deferred, eventually } from '../support/eventually.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { JobDeferred, JobReleased, JobSettlementLost, JobSucceeded } from '../../lib/events/index.js';
 import { Job } from '../../lib/jobs/index.js';

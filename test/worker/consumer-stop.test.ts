@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import type { ReservedItem } from '../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { MaxAttemptsExceededException } from '../../lib/contract/index.js';
 import { JobFailedPermanently, JobReleased, JobStarted, JobSucceeded } from '../../lib/events/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { checkedDelay, delayAfter } from '../../lib/worker/delivery/verdict.js';
 

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { beforeEach, expect, test, vi } from 'vitest';
 import {
   CLOCK,

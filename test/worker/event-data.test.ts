@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { JobReleased, JobSucceeded } from '../../lib/events/index.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { sync } from '../../lib/backends/sync/sync.js';
 import { type BrowsingBackend, decodeItem, JobExpiredException } from '../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, expect, test } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
 import { WorkerHealthServer, type WorkerStatus } from '../../lib/worker/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import type { WaitOptions } from '../../lib/contract/index.js';
 import { sleep } from '../../lib/internal/time.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { Queue } from '../../lib/api/index.js';
 import { sync } from '../../lib/backends/sync/sync.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { DeferJobException } from '../../lib/contract/index.js';

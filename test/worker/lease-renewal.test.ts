@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { deferred, eventually } from '../support/eventually.js';
 import { msUntil, useVirtualTime } from '../support/time.js';

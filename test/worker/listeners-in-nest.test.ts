@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable, Module, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { encodeBody, LeaseLostException, newHeader } from '../../lib/contract/index.js';
 import { JobSettlementLost, JobStarted, JobSucceeded } from '../../lib/events/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { DecodingDefectException } from '../../lib/contract/index.js';
 import { JobMalformed, JobSucceeded } from '../../lib/events/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import {
   JobFailedPermanently,

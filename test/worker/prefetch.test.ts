@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { ConnectionFailed, type ReservedItem } from '../../lib/contract/index.js';
 import { sleep } from '../../lib/internal/time.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test } from 'vitest';
 import { sleep } from '../../lib/internal/time.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { escape } from 'node:querystring';
 import { inspect } from 'node:util';
 import { expect, test } from 'vitest';

@@ -62,7 +62,7 @@ describeOnEachSite('a worker of several queues', (servers, backend) => {
 
 test(
   'prefetched jobs that never wait for I/O leave turns to the event loop',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const fixture = new WorkerFixture();
     await fixture.queue.pushMany(Array.from({ length: 600 }, (_, n) => new LabelledJob(String(n))));
@@ -78,7 +78,7 @@ test(
 
 test(
   'a worker with many listeners for its stop causes no warning about a leak',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const warn = vi.spyOn(process, 'emitWarning');
     onTestFinished(() => warn.mockRestore());

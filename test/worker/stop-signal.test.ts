@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';

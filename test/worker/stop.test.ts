@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate as eventLoopTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { FailJobException } from '../../lib/contract/index.js';

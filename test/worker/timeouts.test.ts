@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { FailJobException, JobTimeoutException } from '../../lib/contract/index.js';
 import { JobFailedPermanently, JobReleased, JobSucceeded } from '../../lib/events/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { Job, jobDefinition, type JobOptions, JobRegistry } from '../../lib/jobs/index.js';
 import { watchedQueues } from '../../lib/worker/index.js';

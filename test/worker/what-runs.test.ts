@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { ConnectionFailed, type PausingBackend, ServerRefused } from '../../lib/contract/index.js';
 import { Job } from '../../lib/jobs/index.js';

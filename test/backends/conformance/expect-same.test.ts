@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { AssertionError } from 'node:assert';
 import { expectSame } from '../../../lib/testing/conformance/expect.js';

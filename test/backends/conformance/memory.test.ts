@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { memoryHarness } from '../../support/conformance/memory-harness.js';
 import { runConformance } from '../../support/conformance/run-conformance.js';
 

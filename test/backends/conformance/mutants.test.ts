@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Tests the suite rather than the library. variants.test.ts shows that these backends pass when they are not broken.
 import { expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // It repeats the whole conformance suite for an example.
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Runs the whole suite once more.
 import { setTimeout as sleep } from 'node:timers/promises';

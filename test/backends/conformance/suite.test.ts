@@ -13,19 +13,19 @@ import { harness as ownHarness } from './own-backend/harness.js';
 const sqlite = await openSqliteHarness();
 afterAll(sqlite.close);
 
-test('every case has a title of its own that begins with its concern', { tags: ['fast'] }, () => {
+test('every case has a title of its own that begins with its concern', { tags: ['no-server'] }, () => {
   const titles = conformanceCases.map(({ title }) => title);
   expect(new Set(titles).size).toBe(titles.length);
   for (const title of titles) expect(title).toMatch(/^[a-z]+: \S/);
 });
 
-test('what a case needs is plain data', { tags: ['fast'] }, () => {
+test('what a case needs is plain data', { tags: ['no-server'] }, () => {
   for (const { needs } of conformanceCases) expect(structuredClone(needs)).toEqual(needs);
 });
 
 test(
   'every case runs on memory, on SQLite or on a limited store, but for what none of them can hold',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   () => {
     const harnesses = [memoryHarness, sqlite.harness, rabbitmqHarness(), sqsHarness(), syncHarness];
     const ran = harnesses.flatMap((harness) => planConformance(harness).applicable);
@@ -39,7 +39,7 @@ test(
 
 test(
   'a harness that drops a facility, or claims to hold no malformed item, is noticed',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   () => {
     const lacks = ['disconnect', 'silence', 'silenceAck', 'refuse'] as const;
     const cannotHold = malformedKinds.map(({ kind }) => kind);
@@ -49,16 +49,20 @@ test(
   },
 );
 
-test('the plan names the missing facility of each case that a harness cannot run', { tags: ['fast'] }, () => {
-  const bare = { ...memoryHarness, facilities: [] };
-  const { inapplicable } = planConformance(bare);
-  const reasons = new Set(inapplicable.flatMap(({ unmet }) => unmet));
-  for (const facility of ['clock', 'storeRaw', 'second']) {
-    expect([...reasons]).toContainEqual(expect.stringContaining(facility));
-  }
-});
+test(
+  'the plan names the missing facility of each case that a harness cannot run',
+  { tags: ['no-server'] },
+  () => {
+    const bare = { ...memoryHarness, facilities: [] };
+    const { inapplicable } = planConformance(bare);
+    const reasons = new Set(inapplicable.flatMap(({ unmet }) => unmet));
+    for (const facility of ['clock', 'storeRaw', 'second']) {
+      expect([...reasons]).toContainEqual(expect.stringContaining(facility));
+    }
+  },
+);
 
-test('waitMs limits how long a case waits for a job', { tags: ['fast'] }, async () => {
+test('waitMs limits how long a case waits for a job', { tags: ['no-server'] }, async () => {
   await runInSession({ ...memoryHarness, waitMs: 20 }, async (session) => {
     const waitForWork = vi.spyOn(session.backend, 'waitForWork');
     await expect(session.take()).rejects.toMatchObject({ code: 'ERR_ASSERTION' });

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { planConformance } from '../../../lib/testing.js';
 import { conformanceCases } from '../../../lib/testing/conformance/index.js';

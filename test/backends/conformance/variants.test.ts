@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Runs the whole suite about 30 more times, on variants of the memory backend. One of them uses real time.
 import { expect, test, vi } from 'vitest';

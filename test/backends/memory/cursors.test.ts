@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { canBrowse, InvalidQueueArgumentException, keepsFailedJobs } from '../../../lib/contract/index.js';

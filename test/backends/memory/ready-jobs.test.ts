@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type MemoryEntry, ReadyJobs } from '../../../lib/backends/memory/memory-entry.js';

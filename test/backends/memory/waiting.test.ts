@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { hostAndPort } from '../../../lib/backends/rabbitmq/address.js';
 import { rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { RABBITMQ_OPTIONS } from '../../../lib/module/configuration/broker-variables.js';
 import { readOption } from '../../../lib/module/configuration/option.js';

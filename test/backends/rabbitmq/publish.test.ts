@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test, vi } from 'vitest';
 import type { Connection } from '../../../lib/backends/rabbitmq/connection.js';
 import { messageOf, sendMessage } from '../../../lib/backends/rabbitmq/publish.js';

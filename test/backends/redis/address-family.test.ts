@@ -1,3 +1,4 @@
+// @module-tag no-server
 import dns from 'node:dns';
 import { Cluster, Redis } from 'ioredis';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';

@@ -169,7 +169,7 @@ describe.runIf(isTested('redis'))('a command that timed out', () => {
   });
 });
 
-describe('a client that behaves unlike the tested ioredis', { tags: ['fast'] }, () => {
+describe('a client that behaves unlike the tested ioredis', { tags: ['no-server'] }, () => {
   it('is rejected at startup if it cannot tell when a command is written', async () => {
     const descriptor = Object.getOwnPropertyDescriptor(Command.prototype, 'toWritable') ?? {};
     Reflect.deleteProperty(Command.prototype, 'toWritable');

@@ -206,7 +206,7 @@ const NAMES = [
   'undefined',
 ];
 
-describe('a class name that nobody listed', { tags: ['fast'] }, () => {
+describe('a class name that nobody listed', { tags: ['no-server'] }, () => {
   test.each(NAMES.map((name) => [name.slice(0, 40), name] as const))(
     'is unknown to the registry: %j',
     (_short, name) => {

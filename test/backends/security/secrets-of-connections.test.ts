@@ -331,7 +331,7 @@ describe('where a connection cannot be made, no error or log entry holds a secre
   });
 });
 
-test('neither do helps, and complaints of a command line', { tags: ['fast'] }, async () => {
+test('neither do helps, and complaints of a command line', { tags: ['no-server'] }, async () => {
   for (const argv of [
     ['--help'],
     ['doctor', '--help'],

@@ -95,7 +95,7 @@ describe.runIf(isTested('memory'))('a push', () => {
   });
 });
 
-describe('the depth of a text', { tags: ['fast'] }, () => {
+describe('the depth of a text', { tags: ['no-server'] }, () => {
   test.each([3, 31, 32, 33, MAX_BODY_LEVELS, 100_000])('is measured at %s levels', (levels) => {
     const inner = nested(levels - 1);
     for (const text of [nested(levels), `{"[[\\\\":"]]\\"}}","b":${inner}}`, `[{},{},[[]],"[",${inner}]`]) {

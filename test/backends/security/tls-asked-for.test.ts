@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Redis } from 'ioredis';
 import { inspect } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';

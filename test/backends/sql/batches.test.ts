@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AcquireFailed } from '../../../lib/backends/sql/executor/sql-executor.js';

@@ -357,7 +357,7 @@ it.runIf(isTested('mariadb'))(
   },
 );
 
-it("an error of JavaScript is not the server's rejection", { tags: ['fast'] }, () => {
+it("an error of JavaScript is not the server's rejection", { tags: ['no-server'] }, () => {
   expect(() => resultOfFailure(new StatementFailed('invalid', new TypeError('bug')), 'reads')).toThrow(
     TypeError,
   );

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../../lib/sql.js';

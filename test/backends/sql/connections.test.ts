@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { MikroORM } from '@mikro-orm/core';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';

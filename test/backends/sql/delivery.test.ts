@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import type { ReservedItem } from '../../../lib/contract/index.js';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';

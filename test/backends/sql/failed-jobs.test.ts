@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import { type Failure, InvalidQueueArgumentException } from '../../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Notifications } from '../../../lib/backends/sql/notifications.js';
 import type { SqlClient, Work } from '../../../lib/backends/sql/sql-client.js';

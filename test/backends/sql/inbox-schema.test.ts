@@ -54,7 +54,7 @@ async function expectNotification({ client, query, insert }, channel: string): P
 
 it(
   "the migrations for an application's own tool include the inbox only on request",
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   () => {
     class Migration {
       addSql(): void {}

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { AcquireFailed } from '../../../lib/backends/sql/executor/sql-executor.js';
 import {

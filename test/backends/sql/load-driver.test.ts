@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { DatabaseSync } from 'node:sqlite';
 import { afterAll, afterEach, describe, expect, it, vi } from 'vitest';
 import { loadServerDriver, loadSqliteDriver } from '../../../lib/backends/sql/executor/load-driver.js';

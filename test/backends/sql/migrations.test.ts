@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Migration, Migrator } from '@mikro-orm/migrations';
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, statSync } from 'node:fs';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { MikroORM, NodeSqliteDialect, SqliteDriver } from '@mikro-orm/sql';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { migrateSqlQueue } from '../../../lib/sql.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import type { StoreOutcome } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';

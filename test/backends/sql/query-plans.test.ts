@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { SQLITE_STATEMENTS } from '../../../lib/backends/sql/sqlite-statements.generated.js';
 import { migrated, newJob } from '../../support/sql/files.js';

@@ -19,7 +19,7 @@ function errorWith(fields: object): Error {
   return Object.assign(new Error('from the server'), fields);
 }
 
-describe('the class of an error', { tags: ['fast'] }, () => {
+describe('the class of an error', { tags: ['no-server'] }, () => {
   it.each([
     ['25P04', 'FATAL', 'unknown'],
     ['25P04', 'ВАЖНО', 'unknown'],

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { MysqlDialect } from '../../../lib/backends/sql/dialects/mysql.dialect.js';
 

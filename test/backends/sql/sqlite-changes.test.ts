@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, vi } from 'vitest';
 import { migrated, newJob, openBackend, openOrm } from '../../support/sql/files.js';

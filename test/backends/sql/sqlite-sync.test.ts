@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { readFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { SqlClient } from '../../../lib/backends/sql/sql-client.js';

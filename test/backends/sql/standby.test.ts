@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Standby } from '../../../lib/backends/sql/standby.js';
 

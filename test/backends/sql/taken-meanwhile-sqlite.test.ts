@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { createRequire } from 'node:module';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';

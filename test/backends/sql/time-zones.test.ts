@@ -45,7 +45,7 @@ const families = [
   { name: 'mysql', statements: MYSQL_STATEMENTS },
 ];
 
-describe.each(families)('the statements of $name', { tags: ['fast'] }, ({ statements }) => {
+describe.each(families)('the statements of $name', { tags: ['no-server'] }, ({ statements }) => {
   it('use no clock that depends on a time zone', () => {
     expect(
       Object.values(statements).filter(({ sql }) => clocksWithZone.test(sql.replaceAll(STOPWATCH, ''))),

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { migrated, newJob } from '../../support/sql/files.js';
 import { stopTimers } from '../../support/time.js';

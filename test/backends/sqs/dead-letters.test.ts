@@ -187,7 +187,7 @@ describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
   });
 });
 
-describe('the dead-letter copy of a job', { tags: ['fast'] }, () => {
+describe('the dead-letter copy of a job', { tags: ['no-server'] }, () => {
   const attributes = { v: number(1), leaseSeconds: number(30) };
   const receipt = { queue: 'mail', message: { body: '{}', attributes } };
   const long = { ...FAILURE, message: 'm'.repeat(2_000), stack: 's'.repeat(5_000) };

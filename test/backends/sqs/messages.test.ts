@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { bytesOf, escapeForbidden, messageOf, number, text } from '../../../lib/backends/sqs/message.js';
 import { encodeBody, newHeader } from '../../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { SQSClient } from '@aws-sdk/client-sqs';
 import { describe, expect, it } from 'vitest';
 import { sqsSettings } from '../../../lib/backends/sqs/sqs.options.js';

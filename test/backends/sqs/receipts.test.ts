@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { asSqsReceipt, SqsReceipt } from '../../../lib/backends/sqs/receipt.js';
 

@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';

@@ -1,3 +1,4 @@
+// @module-tag property
 import * as fc from 'fast-check';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { QueuedJob } from '../../../lib/contract/index.js';

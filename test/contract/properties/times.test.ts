@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { QueueException } from '../../../lib/contract/index.js';

@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 // @module-tag release
 // Tests the model rather than the library.
 import * as fc from 'fast-check';

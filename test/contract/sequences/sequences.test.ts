@@ -1,3 +1,4 @@
+// @module-tag property
 import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, it } from 'vitest';
 import type { ConformanceHarness } from '../../../lib/testing.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import {

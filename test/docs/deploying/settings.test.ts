@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The settings of the deployment files whose effect the replay in the release step nest-new cannot observe.
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';

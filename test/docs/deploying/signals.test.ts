@@ -1,3 +1,4 @@
+// @module-tag no-server
 // What the deployment page says about SIGTERM in the middle of a job. The release step nest-new runs the page's files.
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // The release step nest-new follows the whole tutorial. This file runs its code without installing a project.
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';

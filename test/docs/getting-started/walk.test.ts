@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Tests the tool that follows the walkthrough in a new Nest project. It needs a shell, and only that tier uses it.
 import { mkdtemp, readFile, rm } from 'node:fs/promises';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { KinetisQueueModule, memory, Queue } from '@kinetis/nestjs-queue';
 import { QueueHealthIndicator } from '@kinetis/nestjs-queue/health';

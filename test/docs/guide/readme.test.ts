@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { sampleFolder, SampleProcess } from '../../support/processes/sample-process.js';
 import { MailModule, Welcomes } from '../../../sample/readme/mail.module.js';

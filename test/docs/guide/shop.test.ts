@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { Queue } from '@kinetis/nestjs-queue';
 import { advanceTime, drain, recordQueues, runJob } from '@kinetis/nestjs-queue/testing';

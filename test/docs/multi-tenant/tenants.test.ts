@@ -1,3 +1,4 @@
+// @module-tag no-server
 import type { INestApplication } from '@nestjs/common';
 import { ContextIdFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Inject, Injectable, type LoggerService, Scope } from '@nestjs/common';
 import { ContextIdFactory, type ContextIdStrategy, REQUEST } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test starts the sample application, and checks only its start script.
 import { createServer } from 'node:http';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { request } from 'node:http';
 import { describe, expect, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { ON_A_CHANNEL, twoDone, type ScriptedRun } from './scripted-run.js';
 

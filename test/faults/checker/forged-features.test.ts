@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { childOf, type FeatureRole, WORKFLOW_ENDINGS, type WorkflowEnding } from '../app/feature-plan.js';
 import type { CallEntry, RunEndEntry, StepEntry } from '../history/entries.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { FENCED_LEASES } from '../targets/delivery-rules.js';
 import { twoDone, ScriptedRun } from './scripted-run.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { formatted } from '../../../scripts/format.mjs';
 import type { Violation } from '../checker/verdict.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { existsSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { sourceMutants } from './index.js';

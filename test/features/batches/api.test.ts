@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import { FailJobException, type NewJob } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';

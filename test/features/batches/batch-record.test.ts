@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { type BatchRecord, countsOf, withTallies } from '../../../lib/features/batches/batch-record.js';
 

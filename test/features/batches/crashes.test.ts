@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import type { Queue } from '../../../lib/api/index.js';
 import { FailJobException } from '../../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { job, jobs, openSite } from '../../support/site.js';
 

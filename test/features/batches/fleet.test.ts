@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import type { StateWrite } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';

@@ -12,7 +12,7 @@ const FLOW = {
   publish: { job: job('publish'), after: ['audio', 'video'] },
 } as const;
 
-it('follows a flow through a failure and its retry', { tags: ['fast'] }, async () => {
+it('follows a flow through a failure and its retry', { tags: ['no-server'] }, async () => {
   const { queue, admin, fixture, runAll } = await open();
   const flow = await queue.flow({ ...FLOW, tidy: { job: job('tidy'), after: ['publish'], runAnyway: true } });
   const nodes = async () => (await admin.batches.nodes(flow.id))?.nodes;
@@ -42,32 +42,36 @@ it('follows a flow through a failure and its retry', { tags: ['fast'] }, async (
   expect(await admin.batches.nodes(flow.id)).toBeNull();
 });
 
-it('pages through a batch with added members, and leaves out duplicates', { tags: ['fast'] }, async () => {
-  const { queue, admin } = await open();
-  const batch = await queue.batch(
-    Array.from({ length: 499 }, () => job()),
-    { open: true },
-  );
-  const keyed = { job: job(), uniqueKey: 'one', queue: 'other' };
-  const added = await batch.add([keyed, keyed, { chain: [job(), job()] }]);
-  const first = await admin.batches.nodes(batch.id, { limit: 499 });
-  expect(first?.nodes.map(({ id }) => id)).toEqual(batch.ids);
-  expect(await admin.batches.nodes(batch.id, { cursor: first?.cursor ?? '' })).toMatchObject({
-    nodes: [
-      { name: '499', id: added[0], queue: 'other', state: 'waiting' },
-      { name: '501', id: added[2], queue: 'default', state: 'queued' },
-    ],
-    cursor: null,
-  });
-  await batch.cancel();
-  expect(await admin.batches.nodes(batch.id, { limit: 1 })).toMatchObject({
-    nodes: [{ state: 'cancelled' }],
-  });
-  await expect(admin.batches.nodes(batch.id, { cursor: '-1' })).rejects.toThrow('cursor');
-  expect(await admin.batches.nodes('no such id')).toBeNull();
-});
+it(
+  'pages through a batch with added members, and leaves out duplicates',
+  { tags: ['no-server'] },
+  async () => {
+    const { queue, admin } = await open();
+    const batch = await queue.batch(
+      Array.from({ length: 499 }, () => job()),
+      { open: true },
+    );
+    const keyed = { job: job(), uniqueKey: 'one', queue: 'other' };
+    const added = await batch.add([keyed, keyed, { chain: [job(), job()] }]);
+    const first = await admin.batches.nodes(batch.id, { limit: 499 });
+    expect(first?.nodes.map(({ id }) => id)).toEqual(batch.ids);
+    expect(await admin.batches.nodes(batch.id, { cursor: first?.cursor ?? '' })).toMatchObject({
+      nodes: [
+        { name: '499', id: added[0], queue: 'other', state: 'waiting' },
+        { name: '501', id: added[2], queue: 'default', state: 'queued' },
+      ],
+      cursor: null,
+    });
+    await batch.cancel();
+    expect(await admin.batches.nodes(batch.id, { limit: 1 })).toMatchObject({
+      nodes: [{ state: 'cancelled' }],
+    });
+    await expect(admin.batches.nodes(batch.id, { cursor: '-1' })).rejects.toThrow('cursor');
+    expect(await admin.batches.nodes('no such id')).toBeNull();
+  },
+);
 
-it('says queued if the backend cannot list running jobs', { tags: ['fast'] }, async () => {
+it('says queued if the backend cannot list running jobs', { tags: ['no-server'] }, async () => {
   const { jobs, state } = await memoryServers();
   const broker = wrap(jobs, { capabilities: { ...jobs.capabilities, browse: false } });
   const { queue, admin } = new FeatureFixture({ jobs: broker, state });
@@ -75,19 +79,23 @@ it('says queued if the backend cannot list running jobs', { tags: ['fast'] }, as
   expect((await admin.batches.nodes(id))?.nodes).toMatchObject([{ state: 'queued' }, { state: 'waiting' }]);
 });
 
-it('shows what is known of a flow from a producer that stored no labels', { tags: ['fast'] }, async () => {
-  const { queue, admin } = await open();
-  const { id, ids } = await queue.flow(FLOW);
-  await queue.connection
-    .feature(Batches)
-    .records.parts(id, 'labels')
-    .update('0', () => null);
-  expect((await admin.batches.nodes(id))?.nodes).toMatchObject([
-    { name: '0', id: null, state: 'queued' },
-    { name: '1' },
-    { name: 'publish', id: ids.publish, waitsFor: ['0', '1'] },
-  ]);
-});
+it(
+  'shows what is known of a flow from a producer that stored no labels',
+  { tags: ['no-server'] },
+  async () => {
+    const { queue, admin } = await open();
+    const { id, ids } = await queue.flow(FLOW);
+    await queue.connection
+      .feature(Batches)
+      .records.parts(id, 'labels')
+      .update('0', () => null);
+    expect((await admin.batches.nodes(id))?.nodes).toMatchObject([
+      { name: '0', id: null, state: 'queued' },
+      { name: '1' },
+      { name: 'publish', id: ids.publish, waitsFor: ['0', '1'] },
+    ]);
+  },
+);
 
 describeOnEachSite(
   'a job that its flow has not pushed',
@@ -109,7 +117,7 @@ describeOnEachSite(
   (backend) => backend !== 'sqs' && backend !== 'rabbitmq',
 );
 
-it('selects the members behind each count, across chunks', { tags: ['fast'] }, async () => {
+it('selects the members behind each count, across chunks', { tags: ['no-server'] }, async () => {
   const { queue, admin, fixture, runAll } = await open();
   const failing = [3, 20_001];
   const batch = await queue.batch(

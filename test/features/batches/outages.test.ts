@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { ServerRefused, type StateWrite } from '../../../lib/contract/index.js';
 import { open } from '../../support/batch-fixture.js';

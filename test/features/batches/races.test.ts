@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { FailJobException } from '../../../lib/index.js';
 import { OutcomeUnknown, ServerRefused, UnserializableJobException } from '../../../lib/contract/index.js';

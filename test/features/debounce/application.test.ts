@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import {

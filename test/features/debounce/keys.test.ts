@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, onTestFinished } from 'vitest';
 import { DeferJobException, FailJobException } from '../../../lib/contract/index.js';
 import { Job } from '../../../lib/jobs/index.js';

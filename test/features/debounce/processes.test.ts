@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 import { expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';

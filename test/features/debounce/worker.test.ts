@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { sync } from '../../../lib/backends/sync/sync.js';

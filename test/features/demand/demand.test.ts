@@ -26,7 +26,7 @@ const totalOf = async (...given: Parameters<typeof demandOf>) => (await demandOf
 
 it.each(SOURCES)(
   'a schedule from %s counts while it is due, in any process',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (source) => {
     const site = await timedSite(START);
     const own = (await site.create(source, { name, everySeconds: 60 }))();
@@ -53,7 +53,7 @@ it.each(SOURCES)(
 
 it(
   'asks for a worker to store a declaration that is new, changed or about to expire',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await timedSite(START);
     for (const [cron, days] of [
@@ -72,7 +72,7 @@ it(
 
 it.each([{}, { readDue: undefined }])(
   'counts delays, debounces and deadlines once due, in a store with %o',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (members) => {
     const { servers, advance } = await timedSite(START);
     const state = wrap(servers.state, { stateStore: () => wrap(servers.state.stateStore(), members) });
@@ -96,7 +96,7 @@ it.each([{}, { readDue: undefined }])(
 
 it(
   'asks for a worker for a stopped job only if a retry of its undos has yet to start',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await manualSite();
     const { id } = await owingJob(site, 'failed');
@@ -109,17 +109,21 @@ it(
   },
 );
 
-it('asks for a worker if the due timers of other queues could hide one', { tags: ['fast'] }, async () => {
-  const site = await timedSite(START);
-  const fixture = site.process();
-  await Promise.all(
-    Array.from({ length: 501 }, (_, key) =>
-      fixture.push('a', { debounce: { key: String(key), seconds: 1 } }),
-    ),
-  );
-  site.advance(2);
-  expect(await totalOf(fixture, ['mail'])).toBe(1);
-});
+it(
+  'asks for a worker if the due timers of other queues could hide one',
+  { tags: ['no-server'] },
+  async () => {
+    const site = await timedSite(START);
+    const fixture = site.process();
+    await Promise.all(
+      Array.from({ length: 501 }, (_, key) =>
+        fixture.push('a', { debounce: { key: String(key), seconds: 1 } }),
+      ),
+    );
+    site.advance(2);
+    expect(await totalOf(fixture, ['mail'])).toBe(1);
+  },
+);
 
 it.each<[QueueLimits, number, number]>([
   [{}, 20, 20],
@@ -127,7 +131,7 @@ it.each<[QueueLimits, number, number]>([
   [{ perGroup: { concurrency: 1 } }, 2, 2],
   [{ rate: { max: 1, perSeconds: 3_600 } }, 1, 1],
   [{ rate: { max: 5, perSeconds: 1 } }, 5, 2],
-])('leaves out what the limits %j hold back', { tags: ['fast'] }, async (limits, idle, busy) => {
+])('leaves out what the limits %j hold back', { tags: ['no-server'] }, async (limits, idle, busy) => {
   const fixture = new FeatureFixture(
     await memoryServers({ limits: { default: limits }, clock: { now: () => 1e12 } }),
   );
@@ -142,14 +146,18 @@ it.each<[QueueLimits, number, number]>([
   expect(await totalOf(fixture)).toBe(busy);
 });
 
-it("does not let a paused group's delayed jobs hide a job that can start", { tags: ['fast'] }, async () => {
-  const fixture = new FeatureFixture(await memoryServers());
-  for (const delaySeconds of [0, 600, 600]) await fixture.push('a', { group: 'a', delaySeconds });
-  await fixture.backend.pauseFor('default', 'a', 600);
-  expect(await totalOf(fixture)).toBe(0);
-  await fixture.push('b');
-  expect(await totalOf(fixture)).toBe(1);
-});
+it(
+  "does not let a paused group's delayed jobs hide a job that can start",
+  { tags: ['no-server'] },
+  async () => {
+    const fixture = new FeatureFixture(await memoryServers());
+    for (const delaySeconds of [0, 600, 600]) await fixture.push('a', { group: 'a', delaySeconds });
+    await fixture.backend.pauseFor('default', 'a', 600);
+    expect(await totalOf(fixture)).toBe(0);
+    await fixture.push('b');
+    expect(await totalOf(fixture)).toBe(1);
+  },
+);
 
 describeOnEachSite(
   'the demand of a paused group',
@@ -171,7 +179,7 @@ describeOnEachSite(
   (backend) => backend !== 'rabbitmq' && backend !== 'sqs',
 );
 
-it('counts an outbox row for its queue', { tags: ['fast'] }, async () => {
+it('counts an outbox row for its queue', { tags: ['no-server'] }, async () => {
   const [{ jobs: broker }, { jobs }] = [await memoryServers(), await memoryServers()];
   const db = wrap(jobs, {
     capabilities: { ...jobs.capabilities, transactionalPush: true },
@@ -187,7 +195,7 @@ it('counts an outbox row for its queue', { tags: ['fast'] }, async () => {
 
 it(
   'shares a result between callers until it is too old, and keeps no error',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     let counted = 0;
     const fixture = new FeatureFixture(await memoryServers(), {
@@ -209,7 +217,7 @@ it(
 
 it.each([{ queues: [] }, { queues: ['a b'] }, { queue: 'a' }, { maxAgeSeconds: -1 }])(
   'rejects %j',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (options) => {
     const { admin } = new FeatureFixture(await memoryServers());
     await expect(admin.demand(options)).rejects.toThrow(InvalidQueueArgumentException);
@@ -218,7 +226,7 @@ it.each([{ queues: [] }, { queues: ['a b'] }, { queue: 'a' }, { maxAgeSeconds: -
 
 it(
   'takes the queues from the registered jobs if the backend cannot list them',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { jobs } = await memoryServers();
     const broker = wrap(jobs, { capabilities: { ...jobs.capabilities, listQueues: false } });

@@ -93,7 +93,7 @@ test.for([
   { perGroup: { ordered: false } },
   { perGroup: { concurrency: 2 } },
   { perGroup: { concurrency: null } },
-])('setLimits() rejects %j for ordered groups', { tags: ['fast'] }, async (override) => {
+])('setLimits() rejects %j for ordered groups', { tags: ['no-server'] }, async (override) => {
   const { admin } = new FeatureFixture(
     await memoryServers({ limits: { mail: { perGroup: { concurrency: 1, ordered: true } } } }),
   );
@@ -103,7 +103,7 @@ test.for([
 
 test(
   'clearGroup() deletes nothing without a group, or on a backend of version 0.2.0',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { jobs } = await memoryServers();
     await fill(jobs, 'mail', 1);
@@ -119,7 +119,7 @@ test(
 
 test(
   'clearGroup() cancels the jobs that wait for a key or block a schedule, only in its group',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     let aheadMs = 0;
     const fixture = new FeatureFixture(await memoryServers({ clock: { now: () => Date.now() + aheadMs } }));
@@ -145,7 +145,7 @@ test(
 
 test(
   'the override of a broker outlasts the stored limits, and cannot be per group',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     let now = Date.now();
     const { jobs, state } = await memoryServers({ clock: { now: () => now } });
@@ -165,7 +165,7 @@ test(
   },
 );
 
-test('the CLI sets, shows and resets limits', { tags: ['fast'] }, async () => {
+test('the CLI sets, shows and resets limits', { tags: ['no-server'] }, async () => {
   const env = { ...(await sqliteStore()).env, QUEUE_LIMITS: '{"mail":{"concurrency":20}}' };
   const run = (line: string) => jsonOf(line.split(' '), { env });
   await run('limits set --queue=mail --concurrency=5 --rate=100/m --burst=3');
@@ -186,7 +186,7 @@ test('the CLI sets, shows and resets limits', { tags: ['fast'] }, async () => {
   });
 });
 
-test('the CLI pauses, clears and resumes one group', { tags: ['fast'] }, async () => {
+test('the CLI pauses, clears and resumes one group', { tags: ['no-server'] }, async () => {
   const { env, backend } = await sqliteStore();
   await backend.store([...'aab'].map((group) => ({ ...newJob({ queue: 'mail' }), group })));
   const argv = (line: string) => [...line.split(' '), '--queue=mail'];

@@ -80,20 +80,24 @@ describe.each(STORES)('the CLI on %s', (_, open) => {
   });
 });
 
-test('the advice of doctor names a connection other than the default one', { tags: ['fast'] }, async () => {
-  const store = await sqliteStore('target');
-  await filled(store, '-');
-  const env = { QUEUE_CONNECTIONS: 'default,target', QUEUE_CONNECTION: 'memory', ...store.env };
-  const { out } = await commandLine(
-    ['doctor', '--connection=target', '--waited=0.000001', '--observe=0.01'],
-    { env },
-  );
-  expect(out).toContain('dist/worker --connection=target --queue=default');
-});
+test(
+  'the advice of doctor names a connection other than the default one',
+  { tags: ['no-server'] },
+  async () => {
+    const store = await sqliteStore('target');
+    await filled(store, '-');
+    const env = { QUEUE_CONNECTIONS: 'default,target', QUEUE_CONNECTION: 'memory', ...store.env };
+    const { out } = await commandLine(
+      ['doctor', '--connection=target', '--waited=0.000001', '--observe=0.01'],
+      { env },
+    );
+    expect(out).toContain('dist/worker --connection=target --queue=default');
+  },
+);
 
 test(
   'move leaves grouped jobs and chains at the source if the destination has no groups',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const [source, target] = [await sqliteStore(), await sqliteStore()];
     const queue = await filled(source, 'a1', 'a2', '-');
@@ -114,7 +118,7 @@ test(
 
 test.each(['mail:5', '{"mail":{"concurrency":"5"}}'])(
   'QUEUE_LIMITS=%s is rejected',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (limits) => {
     const { code, err } = await commandLine(['stats'], {
       env: { ...(await sqliteStore()).env, QUEUE_LIMITS: limits },
@@ -126,7 +130,7 @@ test.each(['mail:5', '{"mail":{"concurrency":"5"}}'])(
 
 test(
   'metrics show the limit that holds a queue back and its largest groups, and only spans name a group',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
     const backend = memory({ limits: { mail: { rate: { max: 1, perSeconds: 3_600 } } } });
@@ -162,7 +166,7 @@ test(
   },
 );
 
-test("Bull Board shows a job's group", { tags: ['fast'] }, async () => {
+test("Bull Board shows a job's group", { tags: ['no-server'] }, async () => {
   const board = await BoardFixture.open({ default: memory() }, provideJobs(Notify), {});
   await board.app.get(Queue).push(new Notify('1'), { group: 'acme' });
   expect((await board.queue('mail', 'waiting')).jobs).toMatchObject([{ opts: { group: { id: 'acme' } } }]);

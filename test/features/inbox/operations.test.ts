@@ -216,7 +216,7 @@ describe.runIf(isTested('sqlite'))('waiting rows', () => {
   });
 });
 
-describe('the option', { tags: ['fast'] }, () => {
+describe('the option', { tags: ['no-server'] }, () => {
   test.each([
     ['default', { QUEUE_INBOX: 'true' }, true],
     ['db', { QUEUE_INBOX: 'true' }, undefined],

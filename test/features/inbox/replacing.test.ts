@@ -113,7 +113,7 @@ it.for(SERVERS)(
   },
 );
 
-describe('on_duplicate', { tags: ['fast'] }, () => {
+describe('on_duplicate', { tags: ['no-server'] }, () => {
   it.for([
     ['an unknown value', { on_duplicate: 'hunter2' }, 'on_duplicate'],
     ['join', { on_duplicate: 'join' }, 'on_duplicate'],

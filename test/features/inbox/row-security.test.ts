@@ -137,7 +137,7 @@ describe.runIf(isTested('postgres'))('row-level security on the inbox', () => {
   });
 });
 
-it('a trigger that skips the deletion of a row does not make it run', { tags: ['fast'] }, async () => {
+it('a trigger that skips the deletion of a row does not make it run', { tags: ['no-server'] }, async () => {
   const inbox = await openInbox();
   await inbox.query(
     'create trigger keep before delete on kinetis_queue_inbox when old.priority = 1 begin select raise(ignore); end',

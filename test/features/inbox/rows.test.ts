@@ -74,7 +74,7 @@ const JOBS = [Invoice, Shipment, Charge, Note, Hook];
 const NOON = new Date('2027-03-01T12:00:00.500Z');
 const LAST = { name: 'Note', args: '"last"' };
 
-describe('a row is stored exactly as the push of its job', { tags: ['fast'] }, () => {
+describe('a row is stored exactly as the push of its job', { tags: ['no-server'] }, () => {
   it.for([
     ['defaults, a group and a key', { orderId: 1 }, new Invoice(1)],
     ['a byte order mark', '\uFEFF{"orderId": 1, "currency": "CHF"}\r\n', new Invoice(1, 'CHF')],
@@ -126,7 +126,7 @@ async function failureOf(row, worker = {}) {
   return failure;
 }
 
-describe('a bad row fails with the name of its field and no value', { tags: ['fast'] }, () => {
+describe('a bad row fails with the name of its field and no value', { tags: ['no-server'] }, () => {
   it.for([
     ['invalid JSON', 'args', { args: `{${SECRET}` }],
     ['empty text', 'args', { args: '' }],
@@ -168,7 +168,7 @@ describe('a bad row fails with the name of its field and no value', { tags: ['fa
   });
 });
 
-it('runs the steps of a job, whose key then drops a later row', { tags: ['fast'] }, async () => {
+it('runs the steps of a job, whose key then drops a later row', { tags: ['no-server'] }, async () => {
   const inbox = await openInbox('sqlite', { stateStore: true });
   const Trial = defineJob('Trial', { steps: true });
   const app = await inbox.connect();
@@ -183,7 +183,7 @@ it('runs the steps of a job, whose key then drops a later row', { tags: ['fast']
   expect(await app.queue.job(id).result()).toBe('pro');
 });
 
-it('counts the time in the inbox towards the expiry of a job', { tags: ['fast'] }, async () => {
+it('counts the time in the inbox towards the expiry of a job', { tags: ['no-server'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert({ name: 'LoginCode' }, { name: 'LoginCode', run_at: new Date().toISOString() });
   await inbox.query('update kinetis_queue_inbox set inserted_at = inserted_at - 3600000');
@@ -198,7 +198,7 @@ it.for([
   { run_at: 'soon' },
   { run_at: 60 },
   { retry_at: -1 },
-])('SQLite rejects a value that a worker would misread: %j', { tags: ['fast'] }, async (columns) => {
+])('SQLite rejects a value that a worker would misread: %j', { tags: ['no-server'] }, async (columns) => {
   const inbox = await openInbox();
   await expect(inbox.insert({ ...LAST, ...columns })).rejects.toMatchObject({
     code: 'SQLITE_CONSTRAINT_CHECK',
@@ -207,7 +207,7 @@ it.for([
 
 it.for([true, false])(
   'a worker reads the table only with the option: %s',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (isOn) => {
     const inbox = await openInbox('sqlite', { inbox: isOn });
     const prepare = vi.spyOn(Sqlite.prototype, 'prepare');
@@ -220,7 +220,7 @@ it.for([true, false])(
   },
 );
 
-it('fails a row that the heap cannot hold, without parsing it', { tags: ['fast'] }, async () => {
+it('fails a row that the heap cannot hold, without parsing it', { tags: ['no-server'] }, async () => {
   const inbox = await openInbox();
   // V8 reserves a thousand slots for each of these objects.
   await inbox.insert({ name: 'Note', args: `{"text": [${'{"1000":0},'.repeat(400_000)}0]}` }, LAST);
@@ -231,7 +231,7 @@ it('fails a row that the heap cannot hold, without parsing it', { tags: ['fast']
   expect(await inbox.ran(1)).toEqual([new Note('last')]);
 });
 
-it('keeps its rows through an outage', { tags: ['fast'] }, async () => {
+it('keeps its rows through an outage', { tags: ['no-server'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert(LAST);
   await inbox.query('alter table kinetis_queue_inbox rename to elsewhere');
@@ -245,7 +245,7 @@ it('keeps its rows through an outage', { tags: ['fast'] }, async () => {
 describe('with several connections', () => {
   it(
     'the workers of a broker convert rows, which reach it through its outbox',
-    { tags: ['fast'] },
+    { tags: ['no-server'] },
     async () => {
       const inbox = await openInbox();
       const Local = defineJob('Local', { connection: 'db' });
@@ -267,7 +267,7 @@ describe('with several connections', () => {
     },
   );
 
-  it('a row that its broker rejects fails alone', { tags: ['fast'] }, async () => {
+  it('a row that its broker rejects fails alone', { tags: ['no-server'] }, async () => {
     const inbox = await openInbox();
     const checkJobs = (jobs) =>
       jobs.some(({ body }) => body.length > 1_000) ? new Error('Too large.') : null;
@@ -303,7 +303,7 @@ describe('with several connections', () => {
 
   it.for(['db', undefined])(
     'the workers of a broker warn only if they have no outbox: %s',
-    { tags: ['fast'] },
+    { tags: ['no-server'] },
     async (outbox) => {
       const inbox = await openInbox();
       await inbox.work([Note], {}, { default: memory({ outbox }), db: inbox.backend() });
@@ -311,14 +311,14 @@ describe('with several connections', () => {
     },
   );
 
-  it('a connection with an outbox cannot have an inbox', { tags: ['fast'] }, () => {
+  it('a connection with an outbox cannot have an inbox', { tags: ['no-server'] }, () => {
     expect(() => sql({ url: 'sqlite:queue.sqlite', inbox: true, outbox: 'db' })).toThrow(
       expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }),
     );
   });
 });
 
-describe('arguments that were encoded twice', { tags: ['fast'] }, () => {
+describe('arguments that were encoded twice', { tags: ['no-server'] }, () => {
   const twice = (value) => JSON.stringify(JSON.stringify(value, null, 1));
 
   it('run as a string, with one warning for each class without a schema', async () => {
@@ -356,7 +356,7 @@ describe('arguments that were encoded twice', { tags: ['fast'] }, () => {
   });
 });
 
-describe('in a Nest application', { tags: ['fast'] }, () => {
+describe('in a Nest application', { tags: ['no-server'] }, () => {
   @Injectable()
   class Listeners {
     readonly failures = [];

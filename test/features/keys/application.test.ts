@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { Handle, Job, KinetisQueueModule, memory, provideJobs, Queue, sync } from '../../../lib/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { ConnectionFailed, type NewJob, ServerRefused } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each case runs workers on several kinds of backend.
 import { describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // reschedule() of a job that a broker already has.
 import { expect, it } from 'vitest';
 import { ClearableQueue } from '../../../lib/api/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { ClearableQueue } from '../../../lib/api/index.js';
 import { InvalidQueueArgumentException, OutcomeUnknown, ServerRefused } from '../../../lib/contract/index.js';

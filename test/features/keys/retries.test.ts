@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // The tests repeat their calls in many orders.
 import { describe, expect, it } from 'vitest';

@@ -1,4 +1,4 @@
-// @module-tag fast
+// @module-tag no-server
 // Calls on one key that overlap, without any failure.
 import { describe, expect, it } from 'vitest';
 import { endsWithin } from '../../../lib/internal/deadline.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { newIntent, pendingPushesOf } from '../../../lib/features/keys/intent-record.js';
 import * as key from '../../../lib/features/keys/key-record.js';

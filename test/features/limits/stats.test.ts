@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { NO_PERMITS } from '../../../lib/contract/index.js';
 import { StoredLimits } from '../../../lib/features/limits/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { ConnectionFailed, type QueueBackend, type QueueLimits } from '../../../lib/contract/index.js';

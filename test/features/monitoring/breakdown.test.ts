@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { MAX_STATE_BYTES } from '../../../lib/contract/index.js';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import Sqlite from 'better-sqlite3';
 import { expect, onTestFinished, test } from 'vitest';
 import { outboxOf } from '../../../lib/features/outbox/index.js';

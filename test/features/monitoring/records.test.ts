@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test, vi } from 'vitest';
 import { ConnectionFailed } from '../../../lib/index.js';
 import { deferred, waitFor } from '../../support/eventually.js';

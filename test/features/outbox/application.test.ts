@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { SpanKind } from '@opentelemetry/api';
 import Sqlite from 'better-sqlite3';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import {
   ConnectionFailed,

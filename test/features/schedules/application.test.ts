@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable, Logger, Module, type Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { expect, it, onTestFinished, vi } from 'vitest';

@@ -7,7 +7,7 @@ const name = 'import';
 
 describe.each([{ overlap: 'skip' }, { uniqueKey: 'one' }] as const)(
   'a schedule with %o',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   (options) => {
     it('is blocked from the first dropped due time until its job ends or it is paused', async () => {
       const site = await timedSite('2026-01-01T00:00:00Z');

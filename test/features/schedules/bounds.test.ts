@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { type MissedPolicy, QueueSchedules } from '../../../lib/index.js';
 import { job, openSite } from '../../support/site.js';

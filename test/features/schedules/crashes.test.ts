@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { iso, type ScheduleFixture, SOURCES, timedSite } from './support.js';

@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import { createRequire } from 'node:module';
 import { CronExpression } from '@nestjs/schedule';
 import * as fc from 'fast-check';

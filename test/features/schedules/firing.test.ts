@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { ClearableQueue, type ClearOptions } from '../../../lib/api/index.js';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { fireTimers } from '../../../lib/testing/running/timers.js';
 import { type ScheduleFixture, timedSite } from './support.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 import { setTimeout } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';

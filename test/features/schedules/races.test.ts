@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { QueueSchedules, ServerRefused } from '../../../lib/index.js';
 import { firedBy } from '../../support/feature-fixture.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { type Declared, type ScheduleFixture, timedSite } from './support.js';
 

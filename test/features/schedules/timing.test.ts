@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { lastDueTimes, nextTimeOf } from '../../../lib/features/schedules/timing.js';
 import { iso } from './support.js';

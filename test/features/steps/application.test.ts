@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable, type Provider, Scope } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { expect, onTestFinished, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { describe, expect, it } from 'vitest';
 import { FailJobException, JobCancelledException } from '../../../lib/index.js';

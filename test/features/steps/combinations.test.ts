@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { ClearableQueue, FailJobException, Job, QueueSchedules } from '../../../lib/index.js';

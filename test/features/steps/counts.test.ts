@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { never } from '../../support/site.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
 import { Job, UnserializableJobException } from '../../../lib/index.js';

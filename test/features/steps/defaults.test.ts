@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { DeferJobException } from '../../../lib/contract/index.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';

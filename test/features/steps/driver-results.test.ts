@@ -82,7 +82,7 @@ it.for([
   ],
   ['an empty instance', new Result({}), {}],
   ['the rows of postgres.js', Object.defineProperty(Rows.of({ id: 1 }), 'state', { value: {} }), [{ id: 1 }]],
-])('copies the data fields of %s', { tags: ['fast'] }, async ([, value, expected]) => {
+])('copies the data fields of %s', { tags: ['no-server'] }, async ([, value, expected]) => {
   expect(await copyOf(() => value)).toStrictEqual(expected);
 });
 
@@ -113,14 +113,14 @@ it.for([
   ['a Decimal of big.js in an internal field', new Result({ id: 1, _props: { total: big } })],
   ['a circular instance', circular],
   ['a large instance', new Result({ text: 'x'.repeat(300_000) })],
-])('fails for %s', { tags: ['fast'] }, async ([, value]) => {
+])('fails for %s', { tags: ['no-server'] }, async ([, value]) => {
   const site = await shop();
   const warn = vi.spyOn(site.main.connection.reporter, 'warn');
   const job = await site.begin((steps) => steps.run('write', () => value).catch(({ cause }) => cause.code));
   expect([await job.result(), warn.mock.calls]).toEqual(['UNSERIALIZABLE_RESULT', []]);
 });
 
-it('rejects a Decimal as a cursor, a signal or the result of a child', { tags: ['fast'] }, async () => {
+it('rejects a Decimal as a cursor, a signal or the result of a child', { tags: ['no-server'] }, async () => {
   const site = await shop();
   const saving = await site.begin((steps) => steps.run('sum', ({ checkpoint }) => checkpoint(new Money())));
   expect((await saving.status()).error.name).toBe('InvalidStepException');
@@ -133,7 +133,7 @@ it('rejects a Decimal as a cursor, a signal or the result of a child', { tags: [
   expect(await parent.result()).toBe('UNSERIALIZABLE_RESULT');
 });
 
-it('hides the fields of a sensitive instance', { tags: ['fast'] }, async () => {
+it('hides the fields of a sensitive instance', { tags: ['no-server'] }, async () => {
   const site = await shop();
   const job = await site.begin(async (steps) => {
     const { token } = await steps.run('login', () => new Result({ token: 'tok-123' }), { sensitive: true });
@@ -146,7 +146,7 @@ it('hides the fields of a sensitive instance', { tags: ['fast'] }, async () => {
 const CREATE = 'create temporary table ledger (n int)';
 const INSERT = 'insert into ledger values (7)';
 
-it('stores a result of better-sqlite3 without a warning', { tags: ['fast'] }, async () => {
+it('stores a result of better-sqlite3 without a warning', { tags: ['no-server'] }, async () => {
   const db = new Database(':memory:').exec(CREATE);
   onTestFinished(() => void db.close());
   expect(await copyOf(() => db.prepare(INSERT).run(), 0)).toEqual({ changes: 1, lastInsertRowid: 1 });

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // The tests repeat their calls in many orders.
 // A job shows as ended a few requests before its worker has finished with it, and an operator's script can act in that gap.

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { FailJobException } from '../../../lib/index.js';
 import { forEachCrashPoint, freezing, freezingAt } from '../../support/crash-points.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DeferJobException, FailJobException, Job, type JobSteps } from '../../../lib/index.js';

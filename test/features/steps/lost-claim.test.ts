@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { deferred } from '../../support/eventually.js';

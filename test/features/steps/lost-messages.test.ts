@@ -30,7 +30,7 @@ it.each([
   ['a cancellation', (job) => job.cancel(), 'undo charge'],
 ])(
   'sends a job again whose wake-up after %s was lost, and frees its key',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (_, wake, next) => {
     const { site, job, loseMessage } = await parkedOrder();
     await wake(job);
@@ -45,7 +45,7 @@ it.each([
 
 it(
   'looks for a job in a backlog ever less often, and sends it again only once it is missing',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { site, job, jobs, loseMessage, passWithoutWorker } = await parkedOrder();
     await job.signal('paid');
@@ -59,7 +59,7 @@ it(
   },
 );
 
-it('does not send a job again on a broker, which cannot look it up', { tags: ['fast'] }, async () => {
+it('does not send a job again on a broker, which cannot look it up', { tags: ['no-server'] }, async () => {
   const { site, job, jobs, passWithoutWorker } = await parkedOrder(BROKER);
   await job.signal('paid');
   await passWithoutWorker(3_600);
@@ -81,7 +81,7 @@ async function parkedParent() {
 
 it.for([[0], [1], [0, 1]])(
   'pushes the children again whose first messages were lost (%#)',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (lost) => {
     const { site, job, ids, jobs } = await parkedParent();
     for (const index of lost) expect(await jobs.removeJob('children', ids[index])).toBe(true);
@@ -99,7 +99,7 @@ it.for([[0], [1], [0, 1]])(
   },
 );
 
-it('finds a lost child although a later one waits in another queue', { tags: ['fast'] }, async () => {
+it('finds a lost child although a later one waits in another queue', { tags: ['no-server'] }, async () => {
   const site = await shop();
   const job = await site.begin((steps) =>
     Promise.all(['first', 'second'].map((queue) => steps.job(queue, new LabelledJob(queue), { queue }))),
@@ -111,7 +111,7 @@ it('finds a lost child although a later one waits in another queue', { tags: ['f
 
 it(
   'looks for the children in a backlog ever less often, and does not push them again',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { site, jobs } = await parkedParent();
     const lookUps = vi.spyOn(jobs, 'findJob');

@@ -34,7 +34,7 @@ const UNDONE = [...DONE, 'undo charge', 'undo reserve'];
 describe.for([
   ['with commits', {}],
   ['with a custom state store', { intercept: (_, send) => send() }],
-])('%s', { tags: ['fast'] }, ([, options]) => {
+])('%s', { tags: ['no-server'] }, ([, options]) => {
   it.for([[2], [1, 2], [0, 1, 2]])('repeats no step if the pages from %i on are lost', async (lost) => {
     const site = await shop(() => options);
     const job = await site.begin(order(site, lost));
@@ -43,16 +43,20 @@ describe.for([
   });
 });
 
-it('restores a page that one shard has lost while another kept the next', { tags: ['fast'] }, async () => {
-  const site = await shop(() => ({ intercept: (_, send) => send() }));
-  const job = await site.begin(order(site, [0]));
-  await job.cancel().then(() => site.drain());
-  expect(site.ran).toEqual(UNDONE);
-});
+it(
+  'restores a page that one shard has lost while another kept the next',
+  { tags: ['no-server'] },
+  async () => {
+    const site = await shop(() => ({ intercept: (_, send) => send() }));
+    const job = await site.begin(order(site, [0]));
+    await job.cancel().then(() => site.drain());
+    expect(site.ran).toEqual(UNDONE);
+  },
+);
 
 it.for([0, 1, 3])(
   'undoes or lists every step if one shard loses page %i after the job has parked',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (page) => {
     const site = await shop();
     const job = await site.begin(order(site, []));
@@ -73,7 +77,7 @@ it.for([
   [3, ['invoice']],
 ])(
   'repeats only the step of page %i if that is lost after the job has parked',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async ([page, repeated]) => {
     const site = await shop();
     const job = await site.begin(order(site, []));
@@ -86,7 +90,7 @@ it.for([
 
 it.for([0, 1, 3])(
   'restores the pages although the reply for page %i is lost',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (page) => {
     let isLost = false;
     const site = await shop(() => ({

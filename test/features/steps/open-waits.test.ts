@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { never } from '../../support/site.js';

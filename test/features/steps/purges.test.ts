@@ -1,3 +1,4 @@
+// @module-tag no-server
 // A broker does not say which messages it has deleted.
 import { describe, expect, it, vi } from 'vitest';
 import { ClearableQueue, DeferJobException, Job, QueueSchedules } from '../../../lib/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import * as child from '../../../lib/features/steps/child-outcome.js';
 import * as runs from '../../../lib/features/steps/run-record.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, vi } from 'vitest';
 import { useVirtualTime } from '../../support/time.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';

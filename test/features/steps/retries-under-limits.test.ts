@@ -44,7 +44,7 @@ async function work({ main, name, servers: { jobs } }: Site): Promise<void> {
 
 it.for(Object.keys(PAUSES).flatMap((pause) => ['retry', 'deferral', 'undo'].map((kind) => [kind, pause])))(
   "a step's %s obeys a pause of %s",
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async ([kind, pause]) => {
     const site = await siteWith({});
     site.code = async (steps, _, delivery) => {
@@ -71,7 +71,7 @@ it.for([
   ['an override', {}, { rate: RATE }],
 ])(
   'each retry takes a start from the rate of %s, and no first attempt does',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async ([, limits, override]) => {
     const site = await siteWith(limits);
     if (override) await site.main.admin.setLimits(site.name, override);
@@ -88,7 +88,7 @@ it.for([
   },
 );
 
-it('parallel steps take turns under a rate', { tags: ['fast'] }, async () => {
+it('parallel steps take turns under a rate', { tags: ['no-server'] }, async () => {
   const site = await siteWith({ rate: RATE });
   const defer = (name: string) => () => {
     throw new DeferJobException(site.ran.push(name) > 20 ? 3_600 : 0);
@@ -101,7 +101,7 @@ it('parallel steps take turns under a rate', { tags: ['fast'] }, async () => {
 
 it(
   'a step gets its turn under a rate although each replay reaches it later than another',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await siteWith({ rate: RATE });
     const tick = () => new Promise(setImmediate);
@@ -120,7 +120,7 @@ it(
   },
 );
 
-it('without a rate, the retries of parallel steps share a delivery', { tags: ['fast'] }, async () => {
+it('without a rate, the retries of parallel steps share a delivery', { tags: ['no-server'] }, async () => {
   const site = await siteWith({ concurrency: 1 });
   await site.begin(
     (steps) => Promise.all([...'abc'].map((name) => steps.run(name, failingOnce(site, name)))).then(() => 1),
@@ -132,7 +132,7 @@ it('without a rate, the retries of parallel steps share a delivery', { tags: ['f
 
 it.for(Object.keys(PAUSES))(
   'next to a long step, a retry waits for the pause of %s',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (pause) => {
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] });
     onTestFinished(() => vi.useRealTimers());
@@ -162,7 +162,7 @@ it.for(Object.keys(PAUSES))(
 
 it(
   'retries a step that is not awaited, although the handler returns while the limits are read',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await siteWith({});
     const returned = deferred();
@@ -179,7 +179,7 @@ it(
 
 it(
   'without a limit, a step that is retried wins a race against a slower one',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await siteWith({});
     const slow = async () => {
@@ -200,7 +200,7 @@ it(
 
 it(
   'without a limit, a step polls in one delivery for a branch that is busy outside its steps',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await siteWith({});
     const outside = deferred();
@@ -220,7 +220,7 @@ it(
 
 it(
   'under a rate, a job whose step polls gives more time to a branch that is busy outside its steps',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const site = await siteWith({ rate: RATE });
     const { parking } = site.main.connection.feature(Steps);
@@ -265,7 +265,7 @@ async function callsInOneDelivery(site: Site, push: object, before, process = si
 
 it.for(['nothing', ...Object.keys(PAUSES)])(
   'a custom backend reports a pause of %s to a retry',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async (pause) => {
     for (const missing of [{}, { limitControls: undefined }]) {
       const limits = { partner: {} };

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import { Steps } from '../../../lib/features/steps/index.js';
 import { PAGES } from '../../../lib/features/steps/journal.js';

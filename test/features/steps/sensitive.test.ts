@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, vi } from 'vitest';
 import { Order, shop, throwing } from './support.js';
 

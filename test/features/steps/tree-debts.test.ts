@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { ClearableQueue } from '../../../lib/index.js';
 import { BROKER, childOf, DAY, families } from './support.js';

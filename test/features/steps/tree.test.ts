@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import { ClearableQueue } from '../../../lib/index.js';
 import { BROKER, DAY, families } from './support.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it, vi } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
 import { forEachCrashPoint, freezingAt } from '../../support/crash-points.js';

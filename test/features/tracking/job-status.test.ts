@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { describe, expect, it } from 'vitest';
 import { graceRoundsOf, type JobBody, type JobHeader, type QueuedJob } from '../../../lib/contract/index.js';
 import type { JobRecord, StatusView } from '../../../lib/features/tracking/job-record.js';

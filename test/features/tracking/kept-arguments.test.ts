@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, test } from 'vitest';
 import { defineJob } from '../../../lib/index.js';
 import { memoryServers } from '../../support/feature-fixture.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable } from '@nestjs/common';
 import { expect, it, onTestFinished } from 'vitest';
 import { OnQueuedEvent } from '../../../lib/event-emitter.js';

@@ -85,7 +85,7 @@ describeOnEachSite('a job of another class', (servers, backend) => {
   });
 });
 
-describe('a class', { tags: ['fast'] }, () => {
+describe('a class', { tags: ['no-server'] }, () => {
   class Export extends defineJob('export', { aliases: ['old-export'] }) {}
   @Job({ name: 'yearly-export', aliases: ['annual-export'] })
   class YearlyExport extends Export {}

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // The test starts and kills worker processes.
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { expect, it, onTestFinished } from 'vitest';
 import { DeferJobException, JobTimeoutException } from '../../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { eventually } from '../../support/eventually.js';
 import { FeatureFixture, type Interceptor, memoryServers } from '../../support/feature-fixture.js';

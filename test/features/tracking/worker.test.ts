@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import {

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Inject, Injectable, Optional, Scope } from '@nestjs/common';
 import { ContextIdFactory } from '@nestjs/core';
 import { describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Inject, Injectable, Scope, forwardRef } from '@nestjs/common';
 import { ContextIdFactory } from '@nestjs/core';
 import { beforeEach, describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Runs 200,000 deliveries and forces garbage collection in a process that other test files share.
 import { setImmediate as turn } from 'node:timers/promises';

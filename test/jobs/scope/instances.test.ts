@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Inject, Injectable, Optional, Scope, forwardRef } from '@nestjs/common';
 import { ContextIdFactory, ModuleRef, REQUEST } from '@nestjs/core';
 import { describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Injectable } from '@nestjs/common';
 import { describe, expect, it } from 'vitest';
 import { JobDeclarationException } from '../../../lib/contract/index.js';

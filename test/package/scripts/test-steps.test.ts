@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { chooseSteps, inKinds, listSteps, summaryOf } from '../../../scripts/test-steps.mjs';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test, type TestingModule } from '@nestjs/testing';
 import { drain, recordQueues, type RecordedQueues } from '@kinetis/nestjs-queue/testing';
 import { afterEach, beforeEach, expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { waitFor } from '../../support/eventually.js';

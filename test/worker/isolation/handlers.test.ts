@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Job } from '../../../lib/index.js';
 import { waitFor } from '../../support/eventually.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import { BadRequestException } from '@nestjs/common';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Workers must renew short leases in real time.
 import { createRequire } from 'node:module';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 // @module-tag release
 // Each test starts worker processes.
 import { expect, onTestFinished, test } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Queue, QueueConsumer } from '../../../lib/api/index.js';
 import { Work, type WorkKind } from '../../support/apps/work.job.js';

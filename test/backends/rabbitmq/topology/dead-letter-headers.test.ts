@@ -1,3 +1,5 @@
+// @module-tag no-server
+// @module-tag property
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import type { Failure, FailureCause } from '../../../../lib/contract/index.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { expect, it } from 'vitest';
 import { InvalidQueueArgumentException } from '../../../../lib/contract/index.js';
 import type { BindingDeclaration, Topology } from '../../../../lib/backends/rabbitmq/topology.js';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer, globalAgent } from 'node:https';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { defineJob, provideJobs, Queue } from '@kinetis/nestjs-queue';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test, type TestingModule } from '@nestjs/testing';
 import { Queue } from '@kinetis/nestjs-queue';
 import { drain, recordQueues, type RecordedQueues } from '@kinetis/nestjs-queue/testing';

@@ -57,7 +57,7 @@ async function recorded() {
   return { app, queues, queue: app.get(Queue) };
 }
 
-test('jobs are moved with their remaining delay and attempts', { tags: ['fast'] }, async () => {
+test('jobs are moved with their remaining delay and attempts', { tags: ['no-server'] }, async () => {
   const { app, queues, queue } = await recorded();
   const inAnHour = new Date(Date.now() + 3_600_000);
   const boss = new FakeBoss([
@@ -80,7 +80,7 @@ test('jobs are moved with their remaining delay and attempts', { tags: ['fast'] 
   expect(app.get(Orders).imported).toHaveLength(151);
 });
 
-test('a job is completed in pg-boss only after it was pushed', { tags: ['fast'] }, async () => {
+test('a job is completed in pg-boss only after it was pushed', { tags: ['no-server'] }, async () => {
   const { queue } = await recorded();
   const boss = new FakeBoss([oldJob(1)]);
   vi.spyOn(queue, 'push').mockRejectedValueOnce(new Error('The server is gone.'));
@@ -90,7 +90,7 @@ test('a job is completed in pg-boss only after it was pushed', { tags: ['fast'] 
 
 test(
   'a job that pg-boss redelivers, because it could not be completed, is pushed once',
-  { tags: ['fast'] },
+  { tags: ['no-server'] },
   async () => {
     const { queues, queue } = await recorded();
     const boss = new FakeBoss([oldJob(1)]);

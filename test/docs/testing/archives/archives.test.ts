@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { recordQueues, runJob } from '@kinetis/nestjs-queue/testing';
 import { expect, test, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { KinetisQueueModule, memory, Queue, QueueConsumer } from '@kinetis/nestjs-queue';
 import { expect, onTestFinished, test } from 'vitest';

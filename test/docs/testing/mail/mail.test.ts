@@ -1,3 +1,4 @@
+// @module-tag no-server
 // #region file
 import { Test, type TestingModule } from '@nestjs/testing';
 import { drain, recordQueues, type RecordedQueues, runJob } from '@kinetis/nestjs-queue/testing';

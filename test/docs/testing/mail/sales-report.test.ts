@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { Test } from '@nestjs/testing';
 import { Handle, Job, provideJobs, provideSchedules } from '@kinetis/nestjs-queue';
 import { advanceTime, drain, recordQueues } from '@kinetis/nestjs-queue/testing';
