@@ -1,7 +1,7 @@
 import type { Finding } from './diagnosis.js';
 
-export function ok(topic: string, message: string, mend: string | null = null): Finding {
-  return { topic, level: 'ok', message, mend };
+export function ok(topic: string, message: string): Finding {
+  return { topic, level: 'ok', message, mend: null };
 }
 
 export function warning(topic: string, message: string, mend: string | null = null): Finding {
