@@ -10,8 +10,7 @@ export async function clashes(drill: Drill) {
   const clients = [await drill.connect(), await drill.connect()];
   const handlers = [[Other, ({ data }, delivery) => drill.work(data, delivery)]];
   const workers = [await drill.worker({ handlers }), await drill.worker({ handlers })];
-  const accepted = new Map<string, (string | null)[]>();
-  const rejected = new Set<string>();
+  const accepted = new Set<string>();
   async function push(key: string, isDebounced: boolean) {
     const Class = drill.pick([Task, Other]);
     const job = new Class({ label: `${Class.name} ${key}`, ms: drill.pick([5, 100]) });
@@ -25,11 +24,12 @@ export async function clashes(drill: Drill) {
         };
     await sleep(drill.integer(0, drill.pick([5, 200, 1_500])));
     try {
-      const id = await drill.pick(clients).queue.push(job, options);
+      const id = await drill
+        .pick(clients)
+        .queue.push(job, { ...options, metadata: { label: job.data.label } });
       drill.ledger.note(`pushed ${job.data.label} with ${show(options)}: ${id}`);
-      accepted.set(job.data.label, [...(accepted.get(job.data.label) ?? []), id]);
+      accepted.add(job.data.label);
     } catch (error) {
-      rejected.add(job.data.label);
       drill.expect('The error of a push', error.code, 'INVALID_QUEUE_ARGUMENT');
     }
   }
@@ -38,16 +38,18 @@ export async function clashes(drill: Drill) {
     await Promise.all(drill.some(2, 4, () => push(key, isDebounced)));
   }
   await sleep(15_000);
-  const { jobs: failed } = await clients[0].admin.failed.list({ queue: 'default' });
   const ran = new Set(drill.labels);
   drill.expect('The classes that ran although they were rejected', [...ran.difference(accepted)], []);
-  for (const [label, ids] of accepted) {
-    const statuses = await Promise.all(ids.map((id) => id && clients[0].queue.job(id).status()));
-    const hasFailed =
-      statuses.some((status) => status?.state === 'failed') || failed.some(({ id }) => ids.includes(id));
-    // With a separate store, a push can replace a job of its own class before it finds the clash and throws.
-    const isReplaced = rejected.has(label) && statuses.some((status) => status?.state === 'cancelled');
-    drill.expect(`Whether ${label} has run or failed`, ran.has(label) || hasFailed || isReplaced, true);
-  }
+  const { admin } = clients[0];
+  const { jobs: failed } = await admin.search({ queues: ['default'], states: ['failed'] });
+  // A job that never reached its queue is only in the history.
+  for (const { id } of (await admin.history.list({ queue: 'default', state: 'failed' })).jobs)
+    failed.push(await clients[0].queue.job(id).details());
+  const listed = new Set(failed.map(({ metadata }) => metadata.label));
+  drill.expect(
+    'The classes that were accepted and lost',
+    [...accepted.difference(ran).difference(listed)],
+    [],
+  );
   for (const worker of workers) await worker.stop();
 }
