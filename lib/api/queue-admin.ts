@@ -213,7 +213,7 @@ export class QueueAdmin {
 
   /** The schedules. Throws `QueueConfigurationException` if the connection has no state store. */
   get schedules(): QueueSchedules {
-    return new QueueSchedules({ connection: this.#connection });
+    return new QueueSchedules({ connection: this.#connection } as Queue);
   }
 
   /**

@@ -117,7 +117,7 @@ export class QueueSchedules {
   readonly #scheduler: Scheduler;
 
   /** @internal */
-  constructor({ connection }: Pick<Queue, 'connection'>) {
+  constructor({ connection }: Queue) {
     connection.state('QueueSchedules');
     this.#connection = connection;
     this.#scheduler = connection.feature(Scheduler);

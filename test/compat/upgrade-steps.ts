@@ -22,6 +22,10 @@ export const UPGRADE_STEPS: readonly UpgradeStep[] = [
       'kinetisQueueMigrations(prefixOrOptions) no longer allows string',
     ],
   },
+  {
+    step: 'In a subclass of QueueHealthIndicator, pass only the ModuleRef to super().',
+    narrows: ['QueueHealthIndicator(indicators) is missing'],
+  },
   { step: 'Give FlowProducer typed options.', narrows: ['FlowProducer(opts) no longer allows unknown'] },
   {
     step: 'Give unrelated job classes of one queue different unique keys and debounce keys, or a common parent job.',

@@ -18,6 +18,7 @@ import {
 import { sleep } from '../../internal/time.js';
 import { describeOwed, owingJobs } from '../inspect/index.js';
 import { describeMissed, QueueSchedules, type Schedule } from '../queue-schedules.js';
+import type { Queue } from '../queue.js';
 import { errorEvent } from './failures/index.js';
 import { aboutJobs, commandFor, linkTo, type Scope, withAction } from './finding.js';
 import { eventIn, type Found } from './repeats.js';
@@ -42,7 +43,8 @@ function checked(topic: string, message: string, count: number): Found[] {
 }
 
 export async function checkSchedules(scope: Scope): Promise<Found[]> {
-  const { schedules } = await new QueueSchedules(scope).list({ limit: MAX_CHECKED });
+  const { connection } = scope;
+  const { schedules } = await new QueueSchedules({ connection } as Queue).list({ limit: MAX_CHECKED });
   const findings: Found[] = [];
   for (const schedule of schedules) {
     const problems =
