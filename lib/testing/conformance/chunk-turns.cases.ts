@@ -1,5 +1,5 @@
-import type { ChunkRequest, JobBody, QueueLimits } from '../../contract/index.js';
-import { type ConformanceCase, runInSession } from './conformance-case.js';
+import type { ChunkRequest, JobBody } from '../../contract/index.js';
+import { topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
 import { Note, Parcel } from './fixtures.js';
 import { pauseFor, pushGrouped } from './groups.cases.js';
@@ -7,13 +7,7 @@ import type { Session } from './session.js';
 
 const NOTE = 'conformance.note';
 
-function chunked(title: string, body: (s: Session) => Promise<void>, limits?: QueueLimits): ConformanceCase {
-  return {
-    title: `chunks: ${title}`,
-    needs: { delivers: true, groups: true, chunkTurns: true },
-    run: (harness) => runInSession(harness, body, limits),
-  };
-}
+const chunked = topic('chunks', { groups: true, chunkTurns: true });
 
 /** Notes come in chunks of three, and parcels alone. Returns the first two characters of each job's text. */
 async function reserve(s: Session, limit: number, request: Partial<ChunkRequest> = {}): Promise<string[]> {
@@ -102,29 +96,21 @@ export const chunkTurnCases = [
   }),
 
   ...LIMITS_OF_TWO.flatMap(([name, value]) => [
-    chunked(
-      `the ${name} of the queue ends a turn`,
-      async (s) => {
-        await pushGrouped(s, 'a1', 'a2', 'a3');
-        await expectRound(s, 'a1 a2');
-        expectSame(await reserve(s, 1, filling('a', 1)), [], 'the jobs beyond the limit');
-      },
-      { [name]: value },
-    ),
+    chunked(`the ${name} of the queue ends a turn`, { limits: { [name]: value } }, async (s) => {
+      await pushGrouped(s, 'a1', 'a2', 'a3');
+      await expectRound(s, 'a1 a2');
+      expectSame(await reserve(s, 1, filling('a', 1)), [], 'the jobs beyond the limit');
+    }),
 
-    chunked(
-      `the ${name} of a group ends a turn`,
-      async (s) => {
-        await pushGrouped(s, 'a1', 'a2', 'a3', 'b1', 'b2', 'b3');
-        const group = (await reserve(s, 1, { maxItems: 1 })).join().charAt(0);
-        expectSame(await reserve(s, 1, filling(group, 2)), [`${group}2`], 'the rest of the chunk');
-        expectSame(
-          await reserve(s, 10, filling(group, 1)),
-          group === 'a' ? ['b1', 'b2'] : ['a1', 'a2'],
-          'the next turn',
-        );
-      },
-      { perGroup: { [name]: value } },
-    ),
+    chunked(`the ${name} of a group ends a turn`, { limits: { perGroup: { [name]: value } } }, async (s) => {
+      await pushGrouped(s, 'a1', 'a2', 'a3', 'b1', 'b2', 'b3');
+      const group = (await reserve(s, 1, { maxItems: 1 })).join().charAt(0);
+      expectSame(await reserve(s, 1, filling(group, 2)), [`${group}2`], 'the rest of the chunk');
+      expectSame(
+        await reserve(s, 10, filling(group, 1)),
+        group === 'a' ? ['b1', 'b2'] : ['a1', 'a2'],
+        'the next turn',
+      );
+    }),
   ]),
 ];

@@ -34,12 +34,12 @@ const consumeCase = topic('consume', { pushDelivery: true });
 /** Consumes the case's queue while `body` runs. */
 async function consuming(
   session: Session,
-  prefetch: number,
+  given: { readonly prefetch: number; readonly goesLast?: boolean },
   body: (inbox: Inbox<ReserveResult>, consumption: Consumption, ends: Inbox<Error>) => Promise<void>,
 ): Promise<void> {
   const inbox = new Inbox<ReserveResult>('an item', session.waitMs);
   const ends = new Inbox<Error>('the end of the consumer', session.waitMs);
-  const options = { prefetch, take: inbox.put, ended: ends.put };
+  const options = { ...given, take: inbox.put, ended: ends.put };
   const consumption = await session.connection.consume(session.queue, options);
   try {
     await body(inbox, consumption, ends);
@@ -51,7 +51,7 @@ async function consuming(
 export const consumeCases = [
   consumeCase('what is there and what is pushed later comes by itself, oldest first', async (session) => {
     await session.pushAll(['a', 'b']);
-    await consuming(session, 10, async (inbox) => {
+    await consuming(session, { prefetch: 10 }, async (inbox) => {
       const early = [jobOf(await inbox.next()), jobOf(await inbox.next())];
       session.expectTexts(early.map(textOf), ['a', 'b']);
       await session.push('c');
@@ -62,22 +62,17 @@ export const consumeCases = [
     await session.expectNothing('all jobs were acked');
   }),
   consumeCase('a consumer that goes last gets what the others have no room for', async (session) => {
-    const last = new Inbox<ReserveResult>('an item of the last consumer', session.waitMs);
-    await consuming(session, 1, async (inbox, _, ends) => {
-      const options = { prefetch: 1, goesLast: true, take: last.put, ended: ends.put };
-      const consumption = await session.connection.consume(session.queue, options);
-      try {
+    await consuming(session, { prefetch: 1 }, (first) =>
+      consuming(session, { prefetch: 1, goesLast: true }, async (last) => {
         await session.pushAll(['a', 'b']);
-        const jobs = [jobOf(await inbox.next()), jobOf(await last.next())];
+        const jobs = [jobOf(await first.next()), jobOf(await last.next())];
         for (const job of jobs) await session.settler.ack(job);
-      } finally {
-        await consumption.stop();
-      }
-    });
+      }),
+    );
   }),
   consumeCase('never more come than the prefetch, until one is settled', async (session) => {
     await session.pushAll(['a', 'b', 'c', 'd']);
-    await consuming(session, 2, async (inbox) => {
+    await consuming(session, { prefetch: 2 }, async (inbox) => {
       const held = [jobOf(await inbox.next()), jobOf(await inbox.next())];
       await session.expectNext('c');
       expectSame(inbox.items.length, 0, 'deliveries beyond the prefetch');
@@ -87,7 +82,7 @@ export const consumeCases = [
   }),
   consumeCase('after a stop nothing comes, and what came before can be settled', async (session) => {
     await session.push('a');
-    await consuming(session, 5, async (inbox, consumption) => {
+    await consuming(session, { prefetch: 5 }, async (inbox, consumption) => {
       const job = jobOf(await inbox.next());
       await consumption.stop();
       await session.push('b');
@@ -100,7 +95,7 @@ export const consumeCases = [
     const other = session.anotherQueue();
     await session.push('there', { queue: other });
     await session.push('here');
-    await consuming(session, 5, async (inbox) => {
+    await consuming(session, { prefetch: 5 }, async (inbox) => {
       const job = jobOf(await inbox.next());
       expectSame([job.queue, textOf(job)], [session.queue, 'here'], 'queue and text');
       await session.expectNext('there', other);
@@ -112,7 +107,7 @@ export const consumeCases = [
     async (session) => {
       await session.storeRaw(rawItem({}, { class: '' }));
       await session.push('good');
-      await consuming(session, 1, async (inbox) => {
+      await consuming(session, { prefetch: 1 }, async (inbox) => {
         expectSame(
           (await inbox.next()).constructor.name,
           'MalformedJobSettledException',
@@ -127,7 +122,7 @@ export const consumeCases = [
     { facilities: ['disconnect'], extend: false },
     async (session) => {
       await session.push('a');
-      await consuming(session, 1, async (inbox, _, ends) => {
+      await consuming(session, { prefetch: 1 }, async (inbox, _, ends) => {
         const job = jobOf(await inbox.next());
         await session.facility('disconnect')();
         assert.ok((await ends.next()) instanceof Error, 'A consumer must report a lost connection.');
@@ -141,7 +136,7 @@ export const consumeCases = [
     { facilities: ['disconnect'], extend: false },
     async (session) => {
       await session.pushAll(['a', 'b', 'held', 'c', 'd']);
-      await consuming(session, 5, async (inbox, consumption) => {
+      await consuming(session, { prefetch: 5 }, async (inbox, consumption) => {
         const received: QueuedJob[] = [];
         while (received.length < 5) received.push(jobOf(await inbox.next()));
         const done = received.filter((job) => textOf(job) !== 'held');

@@ -132,8 +132,6 @@ export const faultCases = [
         assert.ok(mayBeGone || (await drain(session, 1)).includes(id), 'The job must not be lost.');
       },
     ),
-  ]),
-  ...(['request', 'answer'] as const).map((part) =>
     silenceCase(
       `an ack whose ${part} is lost is unknown, and leaves the other deliveries`,
       { facilities: ['silence', 'silenceAck'] },
@@ -144,7 +142,7 @@ export const faultCases = [
         await session.expectNext('b');
       },
     ),
-  ),
+  ]),
   refusalCase(
     'pushMany() answers for each entry when one is refused',
     { atomicPushMany: false },

@@ -1,10 +1,5 @@
-import {
-  canPause,
-  interventionReaderOf,
-  type LimitControls,
-  type QueueLimits,
-} from '../../contract/index.js';
-import { CLOCK, type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
+import { canPause, interventionReaderOf, type LimitControls } from '../../contract/index.js';
+import { CLOCK, type ConformanceCase, type Setup, topic } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
 import type { Session } from './session.js';
@@ -12,19 +7,13 @@ import type { Session } from './session.js';
 /** Declares a case that a backend without the optional method `limitControls()` passes. */
 function controlled(
   title: string,
-  limits: QueueLimits | undefined,
+  setup: Setup,
   body: (s: Session, controls: LimitControls) => Promise<void>,
-  needs: Needs = {},
 ): ConformanceCase {
-  const run = async (s: Session): Promise<void> => {
+  return topic('limits', { groups: true })(title, setup, async (s) => {
     const controls = groupsOf(s).limitControls?.();
     if (controls !== undefined) await body(s, controls);
-  };
-  return {
-    title: `limits: ${title}`,
-    needs: { delivers: true, groups: true, ...needs },
-    run: (harness) => runInSession(harness, run, limits),
-  };
+  });
 }
 
 const DAILY = { max: 1, perSeconds: 86_400, burst: 1 };
@@ -37,7 +26,7 @@ export const limitControlCases = [
     return [
       controlled(
         `an override limits ${scope} without limits, and counts its running jobs`,
-        undefined,
+        {},
         async (s, controls) => {
           await s.pushAll(['1', '2', '3', '4', '5'], { group });
           await s.take();
@@ -52,7 +41,7 @@ export const limitControlCases = [
       ),
       controlled(
         `an override raises and lifts a used rate of ${scope}`,
-        scoped({ rate: DAILY }),
+        { limits: scoped({ rate: DAILY }), ...CLOCK },
         async (s, controls) => {
           await s.pushAll(['1', '2', '3', '4'], { group });
           await expectStarts(s, '1');
@@ -63,14 +52,13 @@ export const limitControlCases = [
           await controls.override(s.queue, scoped({ rate: null }));
           await expectStarts(s, '3', '4');
         },
-        CLOCK,
       ),
     ];
   }),
 
   controlled(
     'overrides are merged, and other limits follow the configuration',
-    { concurrency: 1, rate: DAILY },
+    { limits: { concurrency: 1, rate: DAILY } },
     async (s, controls) => {
       const parts = [{ concurrency: null }, { perGroup: { concurrency: 2 } }, { perGroup: { rate: DAILY } }];
       await Promise.all(parts.map((part) => controls.override(s.queue, part)));
@@ -86,7 +74,7 @@ export const limitControlCases = [
 
   controlled(
     'an ordered group keeps its order under an override, and clearGroup() frees it',
-    { perGroup: { concurrency: 1, ordered: true } },
+    { limits: { perGroup: { concurrency: 1, ordered: true } } },
     async (s, controls) => {
       await controls.override(s.queue, { perGroup: { concurrency: 5 } });
       await pushGrouped(s, 'a1', 'a2');
@@ -101,7 +89,7 @@ export const limitControlCases = [
 
   controlled(
     'a group stays paused until it is resumed, also while it is empty',
-    undefined,
+    CLOCK,
     async (s, controls) => {
       const other = 'Zoë / 100%';
       await pushGrouped(s, 'a1', 'b1', '-1');
@@ -122,12 +110,11 @@ export const limitControlCases = [
       await expectStarts(s, 'a2');
       expectSame((await statusOf(s)).pausedGroups ?? [], [], 'the paused groups');
     },
-    CLOCK,
   ),
 
   controlled(
     'the pauses and the override of a queue without jobs are listed until they end',
-    {},
+    { limits: {}, ...CLOCK },
     async (s, controls) => {
       const { backend, queue } = s;
       const reader = interventionReaderOf(backend);
@@ -148,12 +135,11 @@ export const limitControlCases = [
       await s.passDelay();
       expectSame(await reader.read(queue), { pauses: [], override: null }, 'what is left');
     },
-    CLOCK,
   ),
 
   controlled(
     'clearGroup() removes only the waiting jobs of its group, and frees their keys',
-    undefined,
+    { unique: true },
     async (s, controls) => {
       await pushGrouped(s, 'a0');
       await s.take();
@@ -177,6 +163,5 @@ export const limitControlCases = [
       await s.push('again', { group: 'a', uniqueKey: 'a' });
       await expectStarts(s, '-1', 'A', 'ab', 'again');
     },
-    { unique: true },
   ),
 ];

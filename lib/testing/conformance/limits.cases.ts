@@ -5,24 +5,12 @@ import {
   type QueueLimits,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { CLOCK, type ConformanceCase, type Needs, runInSession, SECOND } from './conformance-case.js';
+import { CLOCK, type ConformanceCase, type Needs, SECOND, topic } from './conformance-case.js';
 import { at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
 import type { Session } from './session.js';
 
-/** Declares a case whose queue has these limits. */
-function limited(
-  title: string,
-  limits: QueueLimits,
-  body: (s: Session) => Promise<void>,
-  needs: Needs = {},
-): ConformanceCase {
-  return {
-    title: `limits: ${title}`,
-    needs: { delivers: true, groups: true, ...needs },
-    run: (harness) => runInSession(harness, body, limits),
-  };
-}
+const limited = topic('limits', { groups: true });
 
 const ONE = { concurrency: 1 };
 const ONE_PER_GROUP = { perGroup: ONE };
@@ -59,8 +47,8 @@ function inEachScope(
   needs?: Needs,
 ): ConformanceCase[] {
   return [
-    limited(title.replace('%s', 'a queue'), limits, (s) => body(s, null), needs),
-    limited(title.replace('%s', 'a group'), { perGroup: limits }, (s) => body(s, 'a'), needs),
+    limited(title.replace('%s', 'a queue'), { ...needs, limits }, (s) => body(s, null)),
+    limited(title.replace('%s', 'a group'), { ...needs, limits: { perGroup: limits } }, (s) => body(s, 'a')),
   ];
 }
 
@@ -244,7 +232,7 @@ export const limitCases = [
 
   limited(
     'the concurrency of a queue counts plain and grouped jobs, and no other queue',
-    { concurrency: 3 },
+    { limits: { concurrency: 3 } },
     async (s) => {
       const other = s.anotherQueue();
       await pushGrouped(s, 'a1', 'a2', 'b1', 'b2', '-1', '-2');
@@ -257,7 +245,7 @@ export const limitCases = [
 
   limited(
     'a blocked group leaves the other slots of the queue free',
-    { concurrency: 10, ...ONE_PER_GROUP },
+    { limits: { concurrency: 10, ...ONE_PER_GROUP } },
     async (s) => {
       await s.fill(100, { group: 'a' });
       await expectStart(s, '0');
@@ -274,7 +262,7 @@ export const limitCases = [
 
   limited(
     'the job behind the backlog of a blocked group comes in the next reserve',
-    ONE_PER_GROUP,
+    { limits: ONE_PER_GROUP },
     async (s) => {
       await s.fill(2_000, { group: 'a' });
       await s.take();
@@ -285,7 +273,7 @@ export const limitCases = [
 
   limited(
     'the limits of a group do not apply to jobs without one',
-    { perGroup: { ...ORDERED.perGroup, rate: RATE } },
+    { limits: { perGroup: { ...ORDERED.perGroup, rate: RATE } } },
     async (s) => {
       await pushGrouped(s, '-1', '-2', '-3', 'a1', 'a2', 'b1');
       await expectStarts(s, '-1', '-2', '-3', 'a1', 'b1');
@@ -294,7 +282,7 @@ export const limitCases = [
 
   limited(
     'a blocked group spends none of the rate of its queue',
-    { rate: RATE, ...ONE_PER_GROUP },
+    { limits: { rate: RATE, ...ONE_PER_GROUP } },
     async (s) => {
       await pushGrouped(s, 'a1', 'a2', 'a3');
       await expectStart(s, 'a1');
@@ -306,7 +294,7 @@ export const limitCases = [
 
   limited(
     'a push that races with the last ack of its group is not stranded',
-    ONE_PER_GROUP,
+    { limits: ONE_PER_GROUP, ...SECOND },
     async (s) => {
       const other = await s.second();
       const names = Array.from({ length: 50 }, (_, index) => `group-${index}`);
@@ -325,23 +313,26 @@ export const limitCases = [
       const last = textsOf(await s.gather(names.length));
       expectSame(last.toSorted(), names.toSorted(), 'the last job of each group');
     },
-    SECOND,
   ),
 
-  limited('pauseFor() stops a whole queue, and a shorter pause does not end it', {}, async (s) => {
-    await pushGrouped(s, '-1');
-    await pauseFor(s, null, s.delaySeconds * 2 + s.slackSeconds);
-    await pauseFor(s, null, s.delaySeconds / 2);
-    await expectHeldBy(s, 'paused');
-    await pushGrouped(s, 'a1');
-    await s.passDelay();
-    await s.expectNothing('the queue is paused');
-    await s.expectCounts({ ready: 2, delayed: 0, paused: false });
-    await s.passDelay();
-    await expectStarts(s, '-1', 'a1');
-  }),
+  limited(
+    'pauseFor() stops a whole queue, and a shorter pause does not end it',
+    { limits: {} },
+    async (s) => {
+      await pushGrouped(s, '-1');
+      await pauseFor(s, null, s.delaySeconds * 2 + s.slackSeconds);
+      await pauseFor(s, null, s.delaySeconds / 2);
+      await expectHeldBy(s, 'paused');
+      await pushGrouped(s, 'a1');
+      await s.passDelay();
+      await s.expectNothing('the queue is paused');
+      await s.expectCounts({ ready: 2, delayed: 0, paused: false });
+      await s.passDelay();
+      await expectStarts(s, '-1', 'a1');
+    },
+  ),
 
-  limited('an ack does not end the pause of its group', ONE_PER_GROUP, async (s) => {
+  limited('an ack does not end the pause of its group', { limits: ONE_PER_GROUP }, async (s) => {
     await pushGrouped(s, 'a1', 'a2');
     const first = await expectStart(s, 'a1');
     await pauseFor(s, 'a');
@@ -354,7 +345,7 @@ export const limitCases = [
 
   limited(
     'with strict order, a job holds its group until it succeeds or fails permanently',
-    ORDERED,
+    { limits: ORDERED },
     async (s) => {
       await pushGrouped(s, 'a1', 'a2');
       let job = await expectStart(s, 'a1');
@@ -375,15 +366,19 @@ export const limitCases = [
     },
   ),
 
-  limited('with strict order, a delayed job that has not started holds nothing', ORDERED, async (s) => {
-    await s.push('a1', { group: 'a', delaySeconds: s.leaseSeconds * 10 });
-    await pushGrouped(s, 'a2');
-    await expectStart(s, 'a2');
-  }),
+  limited(
+    'with strict order, a delayed job that has not started holds nothing',
+    { limits: ORDERED },
+    async (s) => {
+      await s.push('a1', { group: 'a', delaySeconds: s.leaseSeconds * 10 });
+      await pushGrouped(s, 'a2');
+      await expectStart(s, 'a2');
+    },
+  ),
 
   limited(
     'with strict order, promoting, removing or clearing the held job lets the group go on',
-    ORDERED,
+    { limits: ORDERED, browse: true, clear: true },
     async (s) => {
       const { backend, queue } = s;
       assert.ok(canBrowse(backend));
@@ -401,6 +396,5 @@ export const limitCases = [
       await pushGrouped(s, 'a4');
       await expectStart(s, 'a4');
     },
-    { browse: true, clear: true },
   ),
 ];

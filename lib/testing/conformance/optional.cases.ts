@@ -5,11 +5,10 @@ import type {
   DiagnosingBackend,
   FailedJobsBackend,
   JobState,
-  QueueLimits,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { hashUniqueKey } from '../../queue/index.js';
-import { type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
+import { type ConformanceCase, type Needs, type Setup, topic } from './conformance-case.js';
 import { at, expectSame, textOf } from './expect.js';
 import { goodBody, goodHeader } from './fixtures.js';
 import { expectStarts, pushGrouped } from './groups.cases.js';
@@ -27,30 +26,23 @@ const NEEDS = {
   flushFailedBefore: { failedJobs: 'yes' },
 } satisfies Record<string, Needs>;
 
-const ORDERED = { perGroup: { concurrency: 1, ordered: true } };
+const optionalCase = topic('optional');
+const ORDERED = { groups: true, limits: { perGroup: { concurrency: 1, ordered: true } } };
 const HOUR = { delaySeconds: 3_600 };
 
 /** No capability declares these methods, so the case passes if the opened backend lacks its method. */
-function optional(
-  method: keyof typeof NEEDS,
-  title: string,
-  body: Body,
-  limits?: QueueLimits,
-): ConformanceCase {
-  const run = async (s: Session): Promise<void> => {
+function optional(method: keyof typeof NEEDS, title: string, body: Body, setup: Setup = {}): ConformanceCase {
+  return optionalCase(`${method}() ${title}`, { ...NEEDS[method], ...setup }, async (s) => {
     if (typeof Reflect.get(s.backend, method) === 'function') await body(s, s.backend as Backend, null);
-  };
-  return {
-    title: `optional: ${method}() ${title}`,
-    needs: { delivers: true, ...NEEDS[method], ...(limits && { groups: true }) },
-    run: (harness) => runInSession(harness, run, limits),
-  };
+  });
 }
 
 /** Declares a case twice: for plain jobs and for the jobs of a group. */
 function alsoGrouped(method: keyof typeof NEEDS, title: string, body: Body): ConformanceCase[] {
-  const grouped = optional(method, `${title}, in a group`, (s, backend) => body(s, backend, 'g'));
-  return [optional(method, title, body), { ...grouped, needs: { ...grouped.needs, groups: true } }];
+  return [
+    optional(method, title, body),
+    optional(method, `${title}, in a group`, (s, backend) => body(s, backend, 'g'), { groups: true }),
+  ];
 }
 
 async function expectState(s: Session, id: string, state: JobState): Promise<void> {
@@ -72,19 +64,14 @@ export const optionalCases = [
     assert.match(String(write?.status), /^(ok|skipped)$/);
     await s.expectNothing('the server was checked');
   }),
-  {
-    title: 'optional: a release with losesPlace keeps the job',
-    needs: { delivers: true, exactCounts: true },
-    run: (harness) =>
-      runInSession(harness, async (s) => {
-        const id = await s.push('released');
-        const { handle: receipt } = await s.take();
-        await s.backend.settle([
-          { operation: 'release', receipt, changes: {}, delaySeconds: 0, losesPlace: true },
-        ]);
-        expectSame((await s.take()).id, id, 'the redelivered job');
-      }),
-  } satisfies ConformanceCase,
+  optionalCase('a release with losesPlace keeps the job', { exactCounts: true }, async (s) => {
+    const id = await s.push('released');
+    const { handle: receipt } = await s.take();
+    await s.backend.settle([
+      { operation: 'release', receipt, changes: {}, delaySeconds: 0, losesPlace: true },
+    ]);
+    expectSame((await s.take()).id, id, 'the redelivered job');
+  }),
   optional('countLowPriority', 'counts the ready jobs below priority 0', async (s, backend) => {
     for (const priority of [1, 0, -1, -100]) await s.push('ready', { priority });
     await s.push('delayed', { priority: -1, ...HOUR });
