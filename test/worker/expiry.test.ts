@@ -1,10 +1,15 @@
 // @module-tag no-server
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { sync } from '../../lib/backends/sync/sync.js';
-import { type BrowsingBackend, decodeItem, JobExpiredException } from '../../lib/contract/index.js';
+import {
+  type BrowsingBackend,
+  decodeItem,
+  JobExpiredException,
+  withDueTime,
+} from '../../lib/contract/index.js';
 import { JobFailedPermanently } from '../../lib/events/index.js';
 import { Job } from '../../lib/jobs/index.js';
-import { type Feature, withDueTime } from '../../lib/queue/index.js';
+import type { Feature } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { deferred } from '../support/eventually.js';
 import { FeatureFixture, firedBy, memoryServers } from '../support/feature-fixture.js';

@@ -99,8 +99,8 @@ describeOnEachSite('debounce', (servers) => {
   it('cancels the retry of an earlier job when a later one starts', async () => {
     const first = await pushAt(0, 'first', { seconds: 1 }, 3);
     await fireAt(1);
-    const [job] = await producer.connection
-      .next([queue], { limit: 1, timeoutMs: 20_000, signal: new AbortController().signal })
+    const [job] = await producer.connection.receiver
+      .poll([queue], { limit: 1, timeoutMs: 20_000, signal: new AbortController().signal })
       .then(({ items }) => items);
     await servers.jobs.settle([
       { operation: 'release', receipt: (job as any).handle, changes: { attempts: 1 }, delaySeconds: 600 },
