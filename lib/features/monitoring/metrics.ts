@@ -130,7 +130,7 @@ export interface Tally {
   readonly serial: number;
   readonly bucket: Bucket;
   readonly jobs: readonly [string, OutcomeCounts][];
-  /** It is absent if only the depth was measured, and in the reports of 0.4.0. */
+  /** It is absent if only the depth was measured. */
   readonly breakdown?: StoredBreakdown;
   readonly interrupted?: readonly InterruptedRun[];
 }

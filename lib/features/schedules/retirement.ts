@@ -1,4 +1,4 @@
-// A worker of any version fires the schedules that it declares, and renews them every minute. So a schedule for which neither
+// A worker fires the schedules that it declares, and renews them every minute. So a schedule for which neither
 // happens has no such worker. Retirement is only a mark, which changes nothing about the due times.
 import { type Records, TIMER_LEASE_MS } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';

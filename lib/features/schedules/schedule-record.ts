@@ -57,7 +57,7 @@ export interface Plan extends Rules {
   readonly followsJob?: boolean;
   /** The queue that `upsert()` stored, while the schedule follows its job to another. A rollback returns it there. */
   readonly homeQueue?: string | undefined;
-  /** The cursor at the retirement. A worker of any version revives the schedule, by replacing its plan or moving the cursor. */
+  /** The cursor at the retirement. A worker revives the schedule, by replacing its plan or moving the cursor. */
   readonly retiredAtCursor?: number | undefined;
 }
 
@@ -71,7 +71,7 @@ export interface Dropped {
 
 /** The stored form of a schedule. Times are milliseconds since 1970 on the store's clock. */
 export interface ScheduleState {
-  /** It is 2 if a plan has bounds, so that a version which would ignore them leaves the schedule alone. */
+  /** Format 1 has no bounds. A worker leaves a schedule alone whose format it does not know. */
   readonly v: 1 | 2;
   /** How many jobs the schedule has created. */
   readonly runs?: number;
@@ -288,8 +288,7 @@ export async function withPlan(
   const { since, ended } = await startAfter(name, state, previous, given, now);
   const plan = { ...given, since, ended, seenAt: now };
   const plans = same === undefined ? [...kept, plan] : kept.map((each) => (each === same ? plan : each));
-  const isBounded = plans.some((each) => (each.startAt ?? each.endAt ?? each.maxRuns) !== undefined);
-  return { ...state, v: isBounded ? 2 : 1, plans, template };
+  return { ...state, v: NEWEST_FORMAT, plans, template };
 }
 
 /** Decides which past due times a plan takes over. The time in which the previous plan had ended is not downtime. */
@@ -331,7 +330,7 @@ export function withQueue(state: ScheduleState, queue: string): ScheduleState {
 }
 
 const EMPTY: ScheduleState = {
-  v: 1,
+  v: NEWEST_FORMAT,
   plans: [],
   template: null,
   paused: false,
