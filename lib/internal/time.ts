@@ -59,3 +59,11 @@ export function backoffMs(failures: number, { firstMs, longestMs, jitter = false
 export function atEndOfTick(run: () => void): void {
   process.nextTick(() => queueMicrotask(() => process.nextTick(run)));
 }
+
+let parsed = { text: '', time: Number.NaN };
+
+/** Like `Date.parse()`, which is slow. It remembers the last text, because neighbouring jobs often have the same time. */
+export function parseTime(text: string): number {
+  if (text !== parsed.text) parsed = { text, time: Date.parse(text) };
+  return parsed.time;
+}

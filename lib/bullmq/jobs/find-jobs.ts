@@ -10,8 +10,9 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { Keys, type Reader } from '../../features/keys/index.js';
-import { isSameEnd, stateIn, type StatusView, timeOf } from '../../features/tracking/index.js';
+import { isSameEnd, stateIn, type StatusView } from '../../features/tracking/index.js';
 import { eachPage } from '../../internal/each-page.js';
+import { parseTime } from '../../internal/time.js';
 import { jobIn } from '../../queue/index.js';
 import { KEEP_ALL } from '../connection/connection.js';
 import type { JobState, QueueBinding } from '../connection/queue-binding.js';
@@ -60,7 +61,7 @@ export function entryOfBody(body: JobBody, state: JobState): JobEntry {
     name,
     label,
     args,
-    pushedAt: timeOf(body.pushedAt),
+    pushedAt: parseTime(body.pushedAt),
     isTracked,
   };
 }

@@ -2,6 +2,7 @@ import { countReady, DeferJobException, ENCRYPTED, LeaseLostException } from '..
 import { isLocked } from '../../encryption/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
 import { formatErrorLine } from '../../internal/format.js';
+import { parseTime } from '../../internal/time.js';
 import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
 import {
   type HeldDelivery,
@@ -87,8 +88,6 @@ export class Recorder {
   #serial = 0;
   #turn = Math.floor(Math.random() * 1_000);
   #sliceAt = 0;
-  /** Jobs that were pushed together have the same time, which is slow to parse. */
-  #pushed = { text: '', at: 0 };
 
   constructor(
     private readonly connection: QueueConnection,
@@ -124,9 +123,7 @@ export class Recorder {
     // An operator's retry resets the attempts, but not the serial. A lease and a new due time each count as a transition.
     if (header.attempts > 0 || header.deferrals > 0 || header.serial > (job.leaseSeconds === null ? 0 : 2))
       return;
-    if (body.pushedAt !== this.#pushed.text)
-      this.#pushed = { text: body.pushedAt, at: Date.parse(body.pushedAt) };
-    observe(bucket.wait, now - durationMs - (body.readyAt ?? this.#pushed.at));
+    observe(bucket.wait, now - durationMs - (body.readyAt ?? parseTime(body.pushedAt)));
   }
 
   /** Call it when the backend has applied the verdict. */

@@ -7,8 +7,9 @@ import {
   marksOf,
   type QueuedJob,
 } from '../../contract/index.js';
+import { parseTime } from '../../internal/time.js';
 import type { Verdict } from '../../queue/index.js';
-import { type FailedDelivery, type JobRecord, timeOf } from './job-record.js';
+import type { FailedDelivery, JobRecord } from './job-record.js';
 
 /** How long after its lease a recorded failure may still be settled. */
 const SETTLING_SECONDS = 60;
@@ -58,7 +59,7 @@ export function kindOfMessage(message: Message, known: KnownOfJob): MessageKind 
   const { resumedAt = 0, stepsSeconds, failure } = known;
   // The commit of `complete()` decides, whatever has happened since.
   if (body.completed !== undefined) return 'ordinary';
-  if (body.parent !== undefined && timeOf(body.pushedAt) < resumedAt) return 'outdated';
+  if (body.parent !== undefined && parseTime(body.pushedAt) < resumedAt) return 'outdated';
   if (stepsSeconds !== undefined && body.steps === undefined) return 'lacksSteps';
   if (failure === undefined) return marksOf(header).isWakeUp ? 'wakeUp' : 'ordinary';
   return kindAfterFailure(message, failure);
