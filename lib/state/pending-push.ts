@@ -2,6 +2,7 @@
 // due after a lease, it calls `pushPending()`, and it clears the job. After a crash in between, the timer pushes it again.
 import * as v from 'valibot';
 import {
+  encodeEnvelope,
   isRejection,
   type JobBody,
   type JobHeader,
@@ -34,6 +35,12 @@ export interface PushTarget {
   push(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]>;
   /** Records that a job will never be in its queue. */
   reject(job: NewJob, error: Error): Promise<void>;
+}
+
+/** Returns a job as a new message would have it: with fresh counters, and with the features that its body requires. */
+export function encodeTemplate(queue: string, body: JobBody, header: JobHeader): JobTemplate {
+  const encoded = encodeEnvelope(body, header);
+  return { queue, header: encoded.header, body: JSON.parse(encoded.body) as JobBody };
 }
 
 export function newJobOf({ queue, header, body, delaySeconds = 0 }: JobTemplate): NewJob {

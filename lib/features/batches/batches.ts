@@ -1,5 +1,5 @@
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
-import { encodeEnvelope, type FailureCause, type JobBody, type QueuedJob } from '../../contract/index.js';
+import type { FailureCause, JobBody, QueuedJob } from '../../contract/index.js';
 import type { Keyring } from '../../encryption/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
@@ -18,7 +18,14 @@ import {
   storedResult,
   summaryOf,
 } from '../../queue/index.js';
-import { assertWritten, holdLease, NEW_VERSION, type Report, type StateView } from '../../state/index.js';
+import {
+  assertWritten,
+  encodeTemplate,
+  holdLease,
+  NEW_VERSION,
+  type Report,
+  type StateView,
+} from '../../state/index.js';
 import { type BatchHooks, failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
 import { type BatchView, placeOf } from './batch-record.js';
@@ -382,8 +389,7 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome, keyring
   if (outcome.state === 'cancelled') return { index, state };
   if (outcome.state === 'failed') {
     const error = summaryOf(outcome.error, secrets());
-    const { header, body } = encodeEnvelope({ ...job.body, dueAt: undefined }, job.header);
-    const copy = { queue: job.queue, header, body: JSON.parse(body) as JobBody };
+    const copy = encodeTemplate(job.queue, { ...job.body, dueAt: undefined }, job.header);
     const failedDelivery = outcome.cause && failedDeliveryOf(job, outcome.cause);
     const failure = { ...copy, attempts: job.attempts, error, failedAt: Date.now(), failedDelivery };
     return { index, state, failure };

@@ -1,7 +1,6 @@
 import {
   type BrowsingBackend,
   canBrowse,
-  encodeEnvelope,
   type FailedJobsBackend,
   InvalidStepException,
   type JobBody,
@@ -13,6 +12,7 @@ import {
 import { type CheckedPush, encodePush, type PushRequest } from '../../queue/index.js';
 import {
   assertWritten,
+  encodeTemplate,
   type JobTemplate,
   NEW_VERSION,
   newJobOf,
@@ -105,12 +105,8 @@ export class Children {
     const tracker = this.#tracker;
     const spans = tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
-      const plain = encodePush(push, spans.shared);
-      const { header, body } = encodeEnvelope(
-        { ...(JSON.parse(plain.body) as JobBody), parent },
-        plain.header,
-      );
-      const template = { queue: push.queue, header, body: JSON.parse(body) as JobBody };
+      const { header, body } = encodePush(push, spans.shared);
+      const template = encodeTemplate(push.queue, { ...(JSON.parse(body) as JobBody), parent }, header);
       const outcomes = await (resumption ? this.#resume(template, resumption) : this.#start(template));
       assertWritten(outcomes.filter(staysPending));
       spans.end(undefined, outcomes);
@@ -201,7 +197,7 @@ export class Children {
   }
 
   /** Keeps a child from running again, and removes it from the failed jobs. A retry of it stands, unless its parent is undone. */
-  async retire(id: string, isParentUndone = false, isCurrent = async () => true): Promise<void> {
+  async retire(id: string, isParentUndone: boolean, isCurrent = async () => true): Promise<void> {
     const outcome = await this.outcomeOf(id);
     if (outcome === null ? !isParentUndone : isUnknownChild(outcome)) return;
     const { facts: isRetired } = await this.outcomes.decide(id, isCurrent, (applies, { value }) =>

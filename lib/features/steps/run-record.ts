@@ -13,9 +13,10 @@
 //
 // When the job's status has an outcome, `stopped()` or `ended()` applies in any stage. `lingering()` also wakes a parked job.
 import * as v from 'valibot';
-import { encodeEnvelope, type JobBody, type QueuedJob, type StoredResult } from '../../contract/index.js';
+import type { StoredResult } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
 import {
+  encodeTemplate,
   type JobTemplate,
   type RecordType,
   type RecordView,
@@ -499,11 +500,6 @@ export function runRecordType(kind: string, looksUp = true): RecordType<Run> {
 }
 
 /** The job as it is pushed again: with fresh attempts, without an expiry, and with its key only in the state store. */
-export function templateFrom({
-  queue,
-  header,
-  body,
-}: Pick<QueuedJob, 'queue' | 'header' | 'body'>): JobTemplate {
-  const encoded = encodeEnvelope({ ...body, dueAt: undefined }, { ...header, uniqueKey: null });
-  return { queue, header: encoded.header, body: JSON.parse(encoded.body) as JobBody };
+export function templateFrom({ queue, header, body }: JobTemplate): JobTemplate {
+  return encodeTemplate(queue, { ...body, dueAt: undefined }, { ...header, uniqueKey: null });
 }

@@ -1,16 +1,11 @@
 // No record stops an untracked job, so its batch and its chain are told only after it is removed. A timer that is written
 // first makes up for a caller that crashes in between.
-import {
-  canBrowse,
-  encodeEnvelope,
-  inKnownQueue,
-  keepsFailedJobs,
-  type QueuedJob,
-} from '../../contract/index.js';
+import { canBrowse, inKnownQueue, keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
 import { uniqueText } from '../../internal/random.js';
 import { jobIn, type WaitingJobs } from '../../queue/index.js';
 import {
   assertWritten,
+  encodeTemplate,
   type JobTemplate,
   NEW_VERSION,
   newJobOf,
@@ -60,12 +55,10 @@ export async function removeUntracked(
 ): Promise<boolean> {
   const [removals, id] = [repairTimers<JobTemplate>(tracker, REMOVAL), uniqueText()];
   const chain = job.body.chain.map((link) => ({ ...link, args: {} }));
-  const { header, body } = encodeEnvelope({ ...job.body, args: {}, chain }, job.header);
-  const creation = removals.creationOf(id, {
-    queue: job.queue,
-    header,
-    body: JSON.parse(body) as JobTemplate['body'],
-  });
+  const creation = removals.creationOf(
+    id,
+    encodeTemplate(job.queue, { ...job.body, args: {}, chain }, job.header),
+  );
   await tracker.finish(async () => assertWritten([await removals.client.write(creation)]));
   const isRemoved = await place.removeJob(job.queue, job.id);
   if (isRemoved) await recordRemoval(tracker, job);
