@@ -109,6 +109,8 @@ export async function reportWorkers({ queue: { connection } }, queues, count = 2
         stopping: new AbortController().signal,
       },
       { report: () => unmergedOf(`fleet-${n}`, queues) },
+      null,
+      {},
     );
   });
   for (const heartbeat of heartbeats) await heartbeat.tick();

@@ -100,7 +100,9 @@ export class NodeReader {
       const { after = [], runAnyway = false } = dependents.get(index) ?? {};
       return {
         name: nameOf(index),
-        ...identityOf(label),
+        job: label?.job ?? null,
+        id: label?.id ?? null,
+        queue: label?.queue ?? null,
         state,
         ...(state === 'blocked' && stateOf(index) === MEMBER.skipped && { isSkipped: true }),
         after: after.map(nameOf),
@@ -159,10 +161,6 @@ export class NodeReader {
       : null;
     return { ids: new Set(page?.jobs.map(({ id }) => id)), isComplete: page?.cursor === null };
   }
-}
-
-function identityOf(label: MemberLabel | undefined): Pick<BatchNode, 'job' | 'id' | 'queue'> {
-  return { job: label?.job ?? null, id: label?.id ?? null, queue: label?.queue ?? null };
 }
 
 function blocks(dependency: MemberState, runAnyway: boolean): boolean {

@@ -146,10 +146,7 @@ export function parseMembers(call: string, entries: readonly BatchEntry[], defau
   return Array.from(entries, (entry: BatchEntry, index) => parseLinks(`${call}[${index}]`, entry, defaults));
 }
 
-export function parseFlow(
-  entries: Readonly<Record<string, FlowEntry<string, PushableJob>>>,
-  options: FlowOptions,
-): BatchRequest {
+export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options: FlowOptions): BatchRequest {
   const call = 'flow()';
   const { defaults, ...request } = parseBatchOptions(call, options);
   if (typeof entries !== 'object' || entries === null || Symbol.iterator in entries)
@@ -241,9 +238,7 @@ interface FlowNode {
 }
 
 /** The dependencies are counted after each job, because all jobs may share one long list. */
-function parseNodes(
-  entries: Readonly<Record<string, FlowEntry<string, PushableJob>>>,
-): Map<string, FlowNode> {
+function parseNodes(entries: Readonly<Record<string, FlowEntry>>): Map<string, FlowNode> {
   const nodes = new Map<string, FlowNode>();
   let dependencies = 0;
   for (const [name, entry] of Object.entries(entries)) {
@@ -259,7 +254,7 @@ function parseNodes(
   return nodes;
 }
 
-function parseNode(name: string, given: FlowEntry<string, PushableJob>): FlowNode {
+function parseNode(name: string, given: FlowEntry): FlowNode {
   parseArgument('flow(): the name of a job', LABEL, name);
   if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
   const { after: _, runAnyway: __, ...entry } = given as (JobEntry | ChainEntry) & FlowDependencies;

@@ -68,7 +68,10 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
   for (const [index, pushes] of all.entries()) {
     if (isHeld(index)) assertCanBeHeld(pushes[0]);
-    else assertMember(pushes, transaction, request.deadlineSeconds);
+    else {
+      assertSameTransaction(pushes[0].call, pushes[0].options, transaction);
+      assertEndsInTime(pushes, request.deadlineSeconds);
+    }
     if (flow !== null) assertNoUniqueKey(pushes[0]);
   }
   const join = transaction === undefined ? connection.transactions?.find() : undefined;
@@ -351,11 +354,8 @@ function firstRecords(creation: Omit<Creation, 'queued' | 'spans'>, stored: read
     parts.push(records.parts(id, 'labels', batch).creationOf(key, page));
   const chunks = new Map<number, MemberStates>();
   const waiting = flow?.dependents.map(({ index }) => ({ index, state: MEMBER.held })) ?? [];
-  for (const { index, state } of [...stored, ...waiting]) {
-    const chunk = chunkOf(index);
-    if (!chunks.has(chunk)) chunks.set(chunk, new MemberStates(chunk));
-    chunks.get(chunk)?.set(index, state);
-  }
+  for (const { index, state } of [...stored, ...waiting])
+    chunks.getOrInsertComputed(chunkOf(index), (chunk) => new MemberStates(chunk)).set(index, state);
   for (const [chunk, states] of chunks) {
     const { value, tally } = states.encode();
     tallies[chunk] = tally;
@@ -446,12 +446,6 @@ function labelsOf(members: readonly Pushes[], names: readonly string[] = []): Me
 
 function idsOf(members: readonly Pushes[], outcomes: readonly StoreOutcome[]): MemberIds {
   return members.map(([{ id }], place) => (outcomes[place]?.status === 'duplicate' ? null : id));
-}
-
-function assertMember(pushes: Pushes, transaction: unknown, deadlineSeconds: number | undefined): void {
-  const [{ call, options }] = pushes;
-  assertSameTransaction(call, options, transaction);
-  assertEndsInTime(pushes, deadlineSeconds);
 }
 
 function assertEndsInTime(pushes: Pushes, deadlineSeconds = LONGEST_DEADLINE_SECONDS): void {

@@ -199,8 +199,7 @@ export class BatchProgress {
   /** The journal that holds the reports is the pending push of these members. */
   async #pushMembers(id: string, batch: BatchRecord, due: Due): Promise<void> {
     for (const state of ['released', 'retried'] as const) {
-      for (let start = 0; start < due[state].length; start += PUSH_LIMIT) {
-        const indexes = due[state].slice(start, start + PUSH_LIMIT);
+      for (const indexes of inParts(due[state], { maxCount: PUSH_LIMIT })) {
         const { jobs, outcomes } = await (state === 'released'
           ? this.#pushHeld(id, indexes)
           : this.#retry(id, batch, indexes));

@@ -29,6 +29,7 @@ import {
   isStaleDelivery,
   isUndoing,
   type JobRecord,
+  type JobRecords,
   LONG_RETRY_MS,
   looksRetried,
   Outages,
@@ -37,7 +38,7 @@ import {
   waitingRecord,
 } from '../tracking/index.js';
 import { type BatchView, placeOf } from './batch-record.js';
-import { BATCH_PREFIX } from './batch-records.js';
+import { BATCH_PREFIX, type BatchRecords } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
 import { isDropped, isRival, isStillFailed, type MemberFailure, resumed } from './member-failure.js';
@@ -67,13 +68,15 @@ export function admitMembers(connection: QueueConnection): WorkerFeature {
 
 class Admission implements Feature {
   readonly #connection: QueueConnection;
-  readonly #batches: Batches;
+  readonly #records: BatchRecords;
+  readonly #statuses: JobRecords;
   readonly #outages: Outages;
   readonly #seen = new Map<string, Seen>();
 
   constructor(connection: QueueConnection, worker: WorkerContext) {
     this.#connection = connection;
-    this.#batches = connection.feature(Batches);
+    this.#records = connection.feature(Batches).records;
+    this.#statuses = connection.feature(Tracker).records;
     this.#outages = new Outages(connection, worker);
   }
 
@@ -87,9 +90,8 @@ class Admission implements Feature {
       if (state === MEMBER.succeeded) return job.body.steps ? this.#afterSuccess(job) : { action: 'succeed' };
       // The effect of a completed job has been committed.
       if (job.body.completed !== undefined) return undefined;
-      if (seen.isCancelled && state !== MEMBER.failed && job.body.steps) return this.#cancelSteps(job);
       if (seen.isCancelled && state !== MEMBER.failed)
-        return { action: 'discard', error: cancellationOf(job) };
+        return job.body.steps ? this.#cancelSteps(job) : { action: 'discard', error: cancellationOf(job) };
       // The states may be older than the failure after which an operator has retried this job.
       const mayBeRetried = looksRetried(job.header) && !job.body.track;
       if (seen.isRetried || mayBeRetried || state === MEMBER.failed)
@@ -118,7 +120,7 @@ class Admission implements Feature {
   afterSettle(delivery: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
     const { batch } = delivery.job.body;
     if (action !== 'fail' || batch?.index === undefined) return undefined;
-    return this.#batches.records
+    return this.#records
       .readPart(batch.id, 'failure', batch.index)
       .then((failure) => forgetReplaced(this.#connection.backend, failure))
       .catch((error: unknown) => this.#outages.log(delivery, error));
@@ -126,16 +128,14 @@ class Admission implements Feature {
 
   async beforeCommit({ job: { body } }: HeldDelivery, read: ReadRecord): Promise<void> {
     if (body.batch?.index === undefined) return;
-    const records = this.#batches.records;
-    this.#seen
-      .get(body.batch.id)
-      ?.onView(records.viewOf(await read(records.kind, BATCH_PREFIX + body.batch.id)));
+    const { id } = body.batch;
+    this.#seen.get(id)?.onView(this.#records.viewOf(await read(this.#records.kind, BATCH_PREFIX + id)));
   }
 
   readResults(delivery: HeldDelivery): Promise<object> | undefined {
     const { id = '', index, name } = delivery.job.body.batch ?? {};
     if (name === undefined) return undefined;
-    const records = this.#batches.records;
+    const records = this.#records;
     return records
       .readGraph(id)
       .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []))
@@ -147,8 +147,7 @@ class Admission implements Feature {
 
   /** A job can gain steps before its success is counted. They must then come to their own end. */
   #afterSuccess({ id }: QueuedJob): Promise<Verdict | undefined> {
-    const { records } = this.#connection.feature(Tracker);
-    return records.read(id).then(
+    return this.#statuses.read(id).then(
       (view) => (isActive(view) ? undefined : { action: 'succeed' }),
       (error: unknown) => this.#outages.requeue(error),
     );
@@ -163,10 +162,10 @@ class Admission implements Feature {
   ): Promise<Verdict | undefined> {
     const { job } = delivery;
     try {
-      const status = job.body.steps && (await this.#connection.feature(Tracker).records.read(job.id)).value;
+      const status = job.body.steps && (await this.#statuses.read(job.id)).value;
       // An owed undo runs whatever has become of the batch.
       if (isUndoing(status)) return undefined;
-      const read = () => this.#batches.records.readPart(id, 'failure', index);
+      const read = () => this.#records.readPart(id, 'failure', index);
       const failure = await this.#outages.retry(delivery, SHORT_RETRY_MS, read);
       if (isDropped(job.body, failure)) {
         IS_REPLACED.set(delivery, true);
@@ -201,9 +200,8 @@ class Admission implements Feature {
     if (isStillFailed(job, failure, isSerialOrdered)) return 'stillFailed';
     const mayResume = job.body.pushedAt === failure.body.pushedAt || isRival(job.body, failure);
     if (isStale || failure.isResumed || !mayResume) return 'run';
-    const { records } = this.#batches;
-    const { value } = await records
-      .parts(id, 'failure', (await records.read(id)).value ?? undefined)
+    const { value } = await this.#records
+      .parts(id, 'failure', (await this.#records.read(id)).value ?? undefined)
       .update(String(index), (stored) => resumed(job.body, failure, stored));
     return isDropped(job.body, value) ? 'overtaken' : 'run';
   }
@@ -224,11 +222,9 @@ class Admission implements Feature {
 
   async #keepFailed({ id, body, queue }: QueuedJob, failure: MemberFailure): Promise<Verdict> {
     if (body.track !== undefined) {
-      await this.#connection
-        .feature(Tracker)
-        .records.update(id, (record, view) =>
-          failedAgain(record ?? waitingRecord(body, queue), view, failure, Date.now()),
-        );
+      await this.#statuses.update(id, (record, view) =>
+        failedAgain(record ?? waitingRecord(body, queue), view, failure, Date.now()),
+      );
     }
     return failAgain(failure);
   }
@@ -241,8 +237,7 @@ class Admission implements Feature {
       seen.chunks.clear();
       seen.readAt = now;
     }
-    if (seen.running.push(delivery) === 1 && this.#connection.hasStateStore)
-      this.#batches.records.poll.add(id, seen);
+    if (seen.running.push(delivery) === 1 && this.#connection.hasStateStore) this.#records.poll.add(id, seen);
     return seen;
   }
 
@@ -253,8 +248,7 @@ class Admission implements Feature {
     const place = seen?.running.indexOf(delivery) ?? -1;
     if (id === undefined || seen === undefined || place < 0) return undefined;
     seen.running.splice(place, 1);
-    if (seen.running.length === 0 && this.#connection.hasStateStore)
-      this.#batches.records.poll.remove(id, seen);
+    if (seen.running.length === 0 && this.#connection.hasStateStore) this.#records.poll.remove(id, seen);
     return seen;
   }
 
@@ -284,8 +278,7 @@ class Admission implements Feature {
   /** A member whose batch is unknown runs, because a job must not be lost with the state store. */
   #read(id: string, chunk: number, seen: Seen, delivery: HeldDelivery): Promise<MemberStates> {
     const reading = this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
-      const records = this.#batches.records;
-      const [view, states] = await Promise.all([records.read(id), records.readStates(id, chunk)]);
+      const [view, states] = await Promise.all([this.#records.read(id), this.#records.readStates(id, chunk)]);
       seen.onView(view);
       return states;
     });
@@ -300,7 +293,7 @@ class Admission implements Feature {
   /** A member with steps is cancelled through its status, so that it still runs its undos. */
   async #cancelSteps({ id, body, queue }: QueuedJob): Promise<Verdict | undefined> {
     try {
-      await cancelStatus(this.#connection.feature(Tracker).records, id, {
+      await cancelStatus(this.#statuses, id, {
         select({ value }) {
           const status = value ?? waitingRecord(body, queue);
           return { status: isFinished(status.state) ? null : status };
@@ -314,12 +307,11 @@ class Admission implements Feature {
 
   async #discard(delivery: HeldDelivery): Promise<Verdict> {
     const { job } = delivery;
-    const records = this.#connection.feature(Tracker).records;
     try {
       await this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
-        await records.cancelLaterLinks(job.body);
+        await this.#statuses.cancelLaterLinks(job.body);
         if (job.body.track === undefined) return;
-        await cancelStatus(records, job.id, {
+        await cancelStatus(this.#statuses, job.id, {
           select: ({ value }) => ({ status: value ?? waitingRecord(job.body, job.queue) }),
           cause: { type: 'batch-cancelled', body: job.body },
         });

@@ -3,7 +3,13 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { eachPage } from '../../internal/each-page.js';
 import { must, oneOf, strictOptions } from '../../internal/options.js';
 import type { InCall, Usage } from '../../jobs/index.js';
-import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
+import {
+  inParts,
+  NO_OPTIONS,
+  parseDefaults,
+  type PushManyOptions,
+  type QueueConnection,
+} from '../../queue/index.js';
 import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
 import { type BatchNode, MAX_NODES, NodeReader } from './batch-nodes.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
@@ -104,9 +110,9 @@ export class Batch {
   async wait(options: ResultOptions = {}): Promise<BatchStatus> {
     this.#assertCommitted('wait()');
     const hasEnded = (view: BatchView): boolean => batchIn(view)?.state !== 'running';
-    const batch = batchIn(await this.#records.poll.result(this.id, 'wait()', options, hasEnded));
-    if (batch === null) throw unknownBatch('wait()');
-    return batchStatusOf(this.id, batch);
+    const status = statusIn(this.id, await this.#records.poll.result(this.id, 'wait()', options, hasEnded));
+    if (status === null) throw unknownBatch('wait()');
+    return status;
   }
 
   /**
@@ -192,10 +198,9 @@ export class Batch {
       if (failed === 0) continue;
       const indexes = (await this.#records.readStates(this.id, Number(chunk))).indexesOf(MEMBER.failed);
       count += indexes.length;
-      while (indexes.length > 0) {
-        const reports = indexes.splice(0, PUSH_LIMIT).map((index) => ({ index, state: MEMBER.retried }));
-        await batches.applyDurably(this.id, reports);
-      }
+      const reports = indexes.map((index) => ({ index, state: MEMBER.retried }));
+      for (const part of inParts(reports, { maxCount: PUSH_LIMIT }))
+        await batches.applyDurably(this.id, part);
     }
     return count;
   }
@@ -228,9 +233,8 @@ export class Batch {
       ({ cursor }) => this.#records.listFailures(this.id, limit, cursor),
       start,
     )) {
-      for (const { queue, body, attempts, error, failedAt } of page.views.flatMap(
-        ({ value }) => value ?? [],
-      )) {
+      const failures = page.views.flatMap(({ value }) => value ?? []);
+      for (const { queue, body, attempts, error, failedAt } of failures) {
         const { index = 0, name: node = null } = body.batch ?? {};
         const states =
           chunks.get(chunkOf(index)) ?? (await this.#records.readStates(this.id, chunkOf(index)));

@@ -158,7 +158,7 @@ export class MemberStates {
   }
 
   /** Releases or skips the jobs of a flow that have not been pushed. A skipped job is held again after a retry. */
-  advanceFlow(dependents: readonly Dependent[], isCancelled = false): void {
+  advanceFlow(dependents: readonly Dependent[], isCancelled: boolean): void {
     for (const job of dependents) {
       if (this.get(job.index) !== held && this.get(job.index) !== skipped) continue;
       const next = job.onFailure === undefined ? this.#nextInFlow(job) : this.#nextInTree(job, dependents);

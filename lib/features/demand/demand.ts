@@ -7,7 +7,7 @@ import {
 } from '../../contract/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
-import type { Feature, QueueConnection } from '../../queue/index.js';
+import { type Feature, inParts, type QueueConnection } from '../../queue/index.js';
 import { Limits } from '../limits/index.js';
 import { hasOutboxRows } from '../outbox/index.js';
 import { DueSchedules, Scheduler } from '../schedules/index.js';
@@ -124,12 +124,9 @@ export class DemandMeter implements Feature {
       ...new Set([...(given ?? (await this.#knownQueues())), ...due.flatMap(({ queue }) => queue ?? [])]),
     ].sort();
     const queues: (readonly [string, QueueDemand])[] = [];
-    while (names.length > 0) {
-      const part = names
-        .splice(0, PARALLEL)
-        .map(async (name) => [name, await this.#ofQueue(name, dueIn(name))] as const);
-      queues.push(...(await Promise.all(part)));
-    }
+    const entryOf = async (name: string) => [name, await this.#ofQueue(name, dueIn(name))] as const;
+    for (const part of inParts(names, { maxCount: PARALLEL }))
+      queues.push(...(await Promise.all(part.map(entryOf))));
     return {
       total: queues.reduce((sum, [, { total }]) => sum + total, dueIn(null)),
       queues: Object.fromEntries(queues),

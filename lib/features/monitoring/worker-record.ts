@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { waitedMs } from '../../contract/request-timing.js';
 import { VERSION } from '../../internal/version.generated.js';
 import { type HeldDelivery, PROGRESS_AT, storable } from '../../queue/index.js';
-import type { Records, RecordType, RecordView } from '../../state/index.js';
+import { ABSENT, type Records, type RecordType, type RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { HOUR_MS, type Unmerged } from './metrics.js';
 import { type Recorder, shownGroup } from './recorder.js';
@@ -123,7 +123,7 @@ export function workerInfoOf(
 /** Keeps the record of one worker up to date. */
 export class Heartbeat {
   readonly #startedAt = Date.now();
-  #view: RecordView<WorkerRecord> = { now: 0, record: null, value: null };
+  #view: RecordView<WorkerRecord> = ABSENT;
   #written = { at: -Infinity, outline: '', hasLongJob: false };
   #tickDueAt = Infinity;
   #delayMs = 0;
@@ -136,8 +136,8 @@ export class Heartbeat {
     private readonly id: string,
     private readonly worker: WorkerContext,
     private readonly recorder: Recorder,
-    private readonly appVersion: string | null = null,
-    private readonly keys: Pick<WorkerInfo, 'keyIds'> = {},
+    private readonly appVersion: string | null,
+    private readonly keys: Pick<WorkerInfo, 'keyIds'>,
   ) {}
 
   /** Returns the milliseconds until the next call. A change of state and the first long job are written at once. */
@@ -223,7 +223,7 @@ export class Heartbeat {
       eventLoopDelayMs: Math.round(delayMs),
       storeDelayMs: Math.min(...this.#storeDelays),
       startedAt: this.#startedAt,
-      longestLeaseMs: running().reduce(
+      longestLeaseMs: deliveries.reduce(
         (ms, { lease }) => Math.max(ms, (lease?.endsAt ?? 0) - performance.now()),
         0,
       ),

@@ -226,7 +226,7 @@ export function afterPush(
   outcomes: ReadonlyMap<string, StoreOutcome>,
   now: number,
 ): Transition {
-  const reports: Transition['reports'][number][] = [];
+  const reports: TimerReport[] = [];
   let error: string | null = null;
   const unpushed: Firing[] = [];
   const dropped: Dropped[] = [];
@@ -260,7 +260,7 @@ function failedFiring(id: string, at: number, error: unknown, now: number): Firi
   return { id, at, failure: { error: shortError(summaryOf(error)), finishedAt: now } };
 }
 
-function skipped(at: number, reason: string): Transition['reports'][number] {
+function skipped(at: number, reason: string): TimerReport {
   return { event: 'schedule.skipped', scheduledAt: isoOf(at), reason };
 }
 

@@ -193,14 +193,8 @@ export class Scheduler implements WorkerFeature {
 
   /** Like `Records.update()`. It also repairs a schedule that was written while the store's clock was ahead. */
   async update(name: string, change: RecordChange<ScheduleState>, known?: StateView): Promise<ScheduleView> {
-    return (
-      await this.#decide(
-        name,
-        (view) => change(view.value, view),
-        (next) => next,
-        known,
-      )
-    ).view;
+    const gather = (view: ScheduleView) => change(view.value, view);
+    return (await this.#decide(name, gather, (next) => next, known)).view;
   }
 
   /** Like `update()`, with the arguments and the result of `Records.decide()`. */

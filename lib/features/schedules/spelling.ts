@@ -1,5 +1,5 @@
 import { describe } from '../../internal/describe.js';
-import { NEST_SCHEDULE, otherDaysWarning } from './cron-days.js';
+import { NEST_SCHEDULE, otherDaysWarning, partsOf } from './cron-days.js';
 import { offsetsOf, type TimingRule } from './timing.js';
 
 interface Field {
@@ -29,7 +29,7 @@ const FIELDS: readonly Field[] = [
 
 /** Splits a pattern into its list items, each with its field. The result is empty if the number of fields is wrong. */
 function fieldsOf(cron: string): { readonly field: Field; readonly items: readonly string[] }[] {
-  const texts = cron.trim().split(/\s+/);
+  const texts = partsOf(cron);
   if (texts.length !== 5 && texts.length !== 6) return [];
   return FIELDS.slice(-texts.length).map((field, index) => ({
     field,

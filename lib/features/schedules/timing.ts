@@ -1,6 +1,7 @@
 import type { CronExpression } from 'cron-parser';
 import { BoundedCache } from '../../internal/bounded-cache.js';
 import { describe } from '../../internal/describe.js';
+import { partsOf } from './cron-days.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -101,7 +102,7 @@ async function parseCron(name: string, cron: string): Promise<CronExpression> {
     throw new RangeError(`The aliases are ${ALIASES.join(', ')}`);
   if (/^\s*(CRON_)?TZ=/.test(cron)) throw new RangeError('Set the time zone with the option timeZone');
   // The parser would fill in missing fields, so that "0 3 * *" would run every minute.
-  if (!cron.startsWith('@') && ![5, 6].includes(cron.trim().split(/\s+/).length))
+  if (!cron.startsWith('@') && ![5, 6].includes(partsOf(cron).length))
     throw new RangeError(
       'It must have five fields, or six with seconds first. There is no field for the year',
     );
@@ -155,10 +156,10 @@ const formats = new Map<string, Intl.DateTimeFormat>();
 export function offsetsOf(timeZone: string): (time: number) => number {
   if (timeZone === 'UTC') return () => 0;
   // Zone names are not case sensitive, and the key must not let the cache grow.
-  const key = timeZone.toLowerCase();
-  const format =
-    formats.get(key) ?? new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
-  formats.set(key, format);
+  const format = formats.getOrInsertComputed(
+    timeZone.toLowerCase(),
+    () => new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' }),
+  );
   return (time) => {
     const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d\d):(\d\d)/.exec(format.format(time)) ?? [];
     return (sign === '-' ? -1 : 1) * (Number(hours) * HOUR_MS + Number(minutes) * 60_000);

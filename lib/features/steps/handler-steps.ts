@@ -48,6 +48,7 @@ import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
 import { decryptStep, PURPOSES } from './encrypted-steps.js';
 import { RetryGate } from './retry-gate.js';
+import { openSignals } from './run-record.js';
 import { type Ending, Runner, type WaitEnd } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import {
@@ -376,9 +377,10 @@ export class HandlerSteps extends JobSteps {
     isSensitive = false,
   ): WaitEnd | undefined {
     const session = this.#session;
-    const signal = session
-      .signalsIn(session.view.value)
-      .find(({ id, name, at }) => signals.includes(name) && at < until && !this.#taken.has(id));
+    const unread = openSignals(session.view.value, session.journal.takenSignals);
+    const signal = unread.find(
+      ({ id, name, at }) => signals.includes(name) && at < until && !this.#taken.has(id),
+    );
     if (signal === undefined) return undefined;
     const { id, name, at } = signal;
     const data = decryptResult(session.keyring, PURPOSES.signal(name), signal.data);

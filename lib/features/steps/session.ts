@@ -29,14 +29,7 @@ import {
   withPlainShown,
 } from './encrypted-steps.js';
 import type { JournalEntry, Journal } from './journal.js';
-import {
-  openSignals,
-  type Run,
-  runIn,
-  type RunView,
-  withCursors,
-  withoutTakenSignals,
-} from './run-record.js';
+import { type Run, runIn, type RunView, withCursors, withoutTakenSignals } from './run-record.js';
 import type { Steps } from './steps.js';
 import { HIDDEN, stepKeyOf, type StoredStep, valueOf } from './stored-step.js';
 
@@ -222,10 +215,6 @@ export class Session {
     return (this.#refreshing ??= Promise.all([this.#update(prune), this.readChildren()])
       .then(() => this.view.now)
       .finally(() => (this.#refreshing = undefined)));
-  }
-
-  signalsIn(run: Run | null): Run['signals'] {
-    return openSignals(run, this.journal.takenSignals);
   }
 
   /** A cursor is not in the journal, which would grow with each one. */

@@ -4,7 +4,7 @@ import { formatWhen } from '../../internal/format.js';
 import { claimLeftMs, isFinished, isUndoing, type StatusView } from '../tracking/index.js';
 import { withPlainShown } from './encrypted-steps.js';
 import type { Journal } from './journal.js';
-import type { Run } from './run-record.js';
+import { hasStopped, openSignals, type Run } from './run-record.js';
 import { type ShownStep, stepKeyOf } from './stored-step.js';
 
 /** A status must also have room for a result and for arguments. */
@@ -63,18 +63,17 @@ export function timelineOf(
   keyring: Keyring,
 ): StepTimeline {
   const { value: record } = status;
-  const hasStopped = run?.state === 'failed';
   const hasEnded = record === null || (isFinished(record.state) && !isUndoing(record));
-  const isEnding = isUndoing(record) || (journal.failure !== null && !hasStopped);
+  const isEnding = isUndoing(record) || (journal.failure !== null && !hasStopped(run));
   const steps = latestSteps(status, journal, isEnding).map((step) =>
     stepStatusOf(withPlainShown(keyring, step), hasEnded || (isEnding && step.type !== 'undo')),
   );
-  const owed = hasStopped ? journal.owed : journal.stuck;
+  const owed = hasStopped(run) ? journal.owed : journal.stuck;
   const mayWait = run?.state === 'parked' || claimLeftMs(status) > 0;
   return {
     steps,
     waitingFor: steps.filter(({ state }) => mayWait && state === 'waiting'),
-    signals: unreadSignals(run, journal),
+    signals: openSignals(run, journal.takenSignals).map(({ name, at }) => ({ name, sentAt: new Date(at) })),
     isUndoing: isEnding && !hasEnded,
     ...(owed.length > 0 && { owed: owed.map((undo) => stepStatusOf(undo)) }),
     deadline: hasEnded || journal.deadlineAt === null ? null : new Date(journal.deadlineAt),
@@ -100,12 +99,6 @@ function latestSteps(status: StatusView, journal: Journal, isEnding: boolean): S
     if (byKey.get(stepKeyOf(step))?.finishedAt === undefined) byKey.set(stepKeyOf(step), step);
   for (const undo of journal.stuck) byKey.set(stepKeyOf(undo), undo);
   return [...byKey.values()];
-}
-
-function unreadSignals(run: Run | null, journal: Journal): StepTimeline['signals'] {
-  return (run?.signals ?? [])
-    .filter(({ id }) => !journal.takenSignals.has(id))
-    .map(({ name, at }) => ({ name, sentAt: new Date(at) }));
 }
 
 /** Says what a step waits for, as a sentence for an operator. */

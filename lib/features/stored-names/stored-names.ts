@@ -1,7 +1,7 @@
-import { hasStateStore, isNotSetUp, settingOf } from '../../contract/index.js';
-import { within } from '../../internal/deadline.js';
+import { hasStateStore, settingOf } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
 import { formatAge } from '../../internal/format.js';
-import type { Feature, QueueConnection } from '../../queue/index.js';
+import { type Feature, ignoreNotSetUp, type QueueConnection } from '../../queue/index.js';
 import { Records, StateClient } from '../../state/index.js';
 import type { WorkerFeature } from '../../worker/index.js';
 import { outboxOf } from '../outbox/index.js';
@@ -77,15 +77,14 @@ export class StoredNames implements WorkerFeature {
   /** A script that only stores a schedule and ends should get its warning too. */
   async close(): Promise<void> {
     this.#dueAt = Infinity;
-    if (this.#recording) await within(CLOSE_WAIT_MS, this.#recording).catch(() => undefined);
+    if (this.#recording) await endsWithin(CLOSE_WAIT_MS, this.#recording);
   }
 
   /** Only reads. A server without the table or the permission has nothing to report. */
   async clashes(): Promise<ClashReport[]> {
-    const found = this.#servers().map((server) =>
-      this.#clashesOn(server).catch((error: unknown) => (isNotSetUp(error) ? [] : Promise.reject(error))),
-    );
-    return [...new Map((await Promise.all(found)).flat().map((each) => [each.key, each])).values()];
+    const found = this.#servers().map((server) => this.#clashesOn(server).catch(ignoreNotSetUp));
+    const all = (await Promise.all(found)).flatMap((clashes) => clashes ?? []);
+    return [...new Map(all.map((each) => [each.key, each])).values()];
   }
 
   /** It works in the background. The calls that need a server report its outage. */

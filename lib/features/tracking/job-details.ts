@@ -131,7 +131,7 @@ export class LogTail {
   }
 
   /** `dropped` counts the lines before this one that were never added. */
-  add(attempt: number, redacted: string, dropped = 0): void {
+  add(attempt: number, redacted: string, dropped: number): void {
     this.#dropped += dropped;
     const text = storable(redacted, MAX_LINE_LENGTH);
     this.#lines.push([Date.now(), attempt, text]);
