@@ -294,7 +294,10 @@ export class QueueConnection implements ObservedConnection {
     queues: readonly string[],
     signal: AbortSignal,
   ): Promise<QueuedJob | null> {
-    const timeoutMs = this.checkPoll('pop()', timeoutSeconds, queues);
+    this.assertDelivers();
+    parseArgument('pop(): timeoutSeconds', TIMEOUT_SECONDS, timeoutSeconds);
+    parseArgument('pop(): queues', QUEUE_NAMES, queues);
+    const timeoutMs = timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
     const item = await this.receiver.pop(queues, timeoutMs, signal);
     if (item === null || item instanceof QueuedJob) return item;
     // If a malformed item could not be removed, the server's error is the more urgent one.
@@ -361,14 +364,6 @@ export class QueueConnection implements ObservedConnection {
   /** Names the connection in an error message. */
   get description(): string {
     return `the connection "${this.name}" (backend "${this.driver}")`;
-  }
-
-  /** Validates the arguments of a public method that polls, and returns its timeout in milliseconds. */
-  checkPoll(call: string, timeoutSeconds: number, queues: readonly string[]): number {
-    this.assertDelivers();
-    parseArgument(`${call}: timeoutSeconds`, TIMEOUT_SECONDS, timeoutSeconds);
-    parseArgument(`${call}: queues`, QUEUE_NAMES, queues);
-    return timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
   }
 
   assertDelivers(): void {

@@ -2,10 +2,7 @@ import { setMaxListeners } from 'node:events';
 import {
   DecodingDefectException,
   hasDeadLetters,
-  InvalidQueueArgumentException,
   type MalformedJobSettledException,
-  parseArgument,
-  QUEUE_NAMES,
   QueuedJob,
 } from '../contract/index.js';
 import { inCleanContext } from '../internal/clean-context.js';
@@ -51,10 +48,8 @@ const ABANDONED =
   'delivery.signal to the calls that they await';
 
 /**
- * Runs the jobs of one connection. `run()` is the loop of a worker. `processNext()` handles a single job, for tests and
- * scripts.
- *
- * @publicApi
+ * Runs the jobs of one connection. `run()` is the loop of a worker. `processNext()` handles a single job, for the test
+ * helpers.
  */
 export class QueueWorker {
   readonly #context: DeliveryContext;
@@ -72,8 +67,6 @@ export class QueueWorker {
   readonly #stopping: AbortController;
   /** Aborts when `run()` resolves. */
   readonly #stopped = new AbortController();
-  /** The order in which `processNext()` reserves from the worker's queues. */
-  #order: readonly string[];
   #received = 0;
   #waiting: WaitingArea | null = null;
   #fetchLoop: FetchLoop | null = null;
@@ -96,7 +89,6 @@ export class QueueWorker {
     this.#wantedPrefetch = given.prefetch ?? 0;
     this.#options = options;
     this.#log = log;
-    this.#order = options.queues;
     this.#stopping = dependencies.stopping ?? new AbortController();
     // Each queue with limits listens to both, and each poll that waits listens to the first.
     setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
@@ -196,30 +188,23 @@ export class QueueWorker {
   }
 
   /**
-   * Handles at most one job or malformed item, and returns whether there was one. Waits up to `timeoutSeconds` for it, or
-   * forever if that is 0. It waits for the handler even after a timeout. After `stop()` it returns false.
+   * Handles at most one job or malformed item, and returns whether there was one. Waits up to `timeoutSeconds` for it.
+   * It waits for the handler even after a timeout. After `stop()` it returns false.
    *
    * It rejects if the poll fails or on an internal error, but never with the job's error.
    */
   async processNext(timeoutSeconds: number, queues = this.#options.queues): Promise<boolean> {
     const { connection, redeliveries } = this.#context;
-    const timeoutMs = connection.checkPoll('processNext()', timeoutSeconds, queues);
+    connection.assertDelivers();
     if (hasDeadLetters(connection.backend)) await connection.backend.requireDeadLetterQueues(queues);
-    const takesTurns = queues === this.#options.queues && this.#options.queuesTakeTurns;
-    const poll = {
+    const { items, requestedAt } = await connection.receiver.poll(queues, {
       limit: 1,
-      timeoutMs,
+      timeoutMs: timeoutSeconds * 1_000,
       signal: this.#stopping.signal,
       beforeFetch: this.#watchdog.beforeFetch,
-    };
-    const { items, requestedAt } = await connection.receiver.poll(
-      queues,
-      takesTurns ? { ...poll, reserveOrder: this.#order } : poll,
-    );
+    });
     const [item] = items;
     if (item === undefined) return false;
-    if (takesTurns && 'queue' in item)
-      this.#order = [...this.#order.filter((each) => each !== item.queue), item.queue];
     if (item instanceof DecodingDefectException) throw item;
     if (!(item instanceof QueuedJob)) await this.#reportMalformed(item);
     else if (!redeliveries.handOver(item, requestedAt)) await this.#deliver(this.#receive(item, requestedAt));
@@ -229,7 +214,7 @@ export class QueueWorker {
 
   /**
    * Runs up to `concurrency` jobs at a time until the worker stops, and resolves when they have ended. Further calls return
-   * the same promise. It rejects only for an invalid list of queues, or for a backend that does not deliver jobs.
+   * the same promise. It rejects only for a backend that does not deliver jobs.
    */
   run(): Promise<WorkerResult> {
     return (this.#result ??= inCleanContext(() => this.#run()));
@@ -304,10 +289,7 @@ export class QueueWorker {
 
   async #run(): Promise<WorkerResult> {
     const { connection, sender } = this.#context;
-    const { queues, concurrency, queuesTakeTurns } = this.#options;
-    if (parseArgument('run(): queues', QUEUE_NAMES, queues).length === 0 && !queuesTakeTurns) {
-      throw new InvalidQueueArgumentException('run(): queues must have at least one name.');
-    }
+    const { queues, concurrency } = this.#options;
     connection.assertDelivers();
     this.#log.worker('log', 'worker.started', { queues, concurrency, ...connection.keyring.report });
     this.#observeQueues();

@@ -1,6 +1,5 @@
 // @module-tag no-server
 import { expect, test } from 'vitest';
-import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
@@ -85,19 +84,12 @@ test('timers, signals and sockets have their turn while a backlog of instant job
   clearTimeout(fromOutside);
 });
 
-test('run() rejects an empty list of queues and one with a repeated name', async () => {
-  for (const queues of [[], ['a', 'a'], ['no name']]) {
-    await expect(new WorkerFixture().worker({ queues }).run()).rejects.toThrow(InvalidQueueArgumentException);
-  }
-});
-
-test('processNext takes other queues than those of the worker, and rejects a negative timeout', async () => {
+test('processNext takes other queues than those of the worker', async () => {
   const fixture = new WorkerFixture();
   const worker = fixture.worker();
   await fixture.push('a', { queue: 'other' });
   expect(await worker.processNext(0.01)).toBe(false);
   expect(await worker.processNext(1, ['other'])).toBe(true);
-  await expect(worker.processNext(-1)).rejects.toThrow(InvalidQueueArgumentException);
 });
 
 test('queues are served in the order of the list', async () => {
