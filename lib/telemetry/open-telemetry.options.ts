@@ -1,7 +1,7 @@
 import type { MeterProvider, TracerProvider } from '@opentelemetry/api';
 import * as v from 'valibot';
-import { parseArgument, QUEUE_NAMES, QueueConfigurationException } from '../contract/index.js';
-import { BOOLEAN, type EntriesOf, must, oneOf, parseOptions, strictOptions } from '../internal/options.js';
+import { QUEUE_NAMES } from '../contract/index.js';
+import { BOOLEAN, type EntriesOf, must, oneOf, strictOptions } from '../internal/options.js';
 
 /**
  * Options of `openTelemetry()`.
@@ -29,28 +29,15 @@ export interface OpenTelemetryOptions {
   readonly measureQueues?: Readonly<Record<string, readonly string[]>>;
 }
 
-type QueuesByConnection = NonNullable<OpenTelemetryOptions['measureQueues']>;
-
-const OPTIONS = strictOptions({
+export const TELEMETRY_OPTIONS = strictOptions({
   tracerProvider: v.nullish(v.custom<TracerProvider>(() => true)),
   meterProvider: v.nullish(v.custom<MeterProvider>(() => true)),
   follows: v.optional(oneOf('parent', 'link'), 'parent'),
   recordExceptions: v.optional(BOOLEAN, false),
   measureWatchedQueues: v.optional(BOOLEAN, true),
   measureQueues: v.optional(
-    must(
-      'an object that lists queues by connection name',
-      v.custom<QueuesByConnection>((value) => typeof value === 'object' && value !== null),
-    ),
+    must('an object that lists queues by connection name', v.record(v.string(), QUEUE_NAMES)),
   ),
 } satisfies EntriesOf<OpenTelemetryOptions>);
 
-export type TelemetrySettings = v.InferOutput<typeof OPTIONS>;
-
-export function telemetrySettings(options: OpenTelemetryOptions): TelemetrySettings {
-  const settings = parseOptions('openTelemetry()', OPTIONS, options, QueueConfigurationException);
-  // An invalid queue name throws another exception class than the other options.
-  for (const [connection, queues] of Object.entries(settings.measureQueues ?? {}))
-    parseArgument(`openTelemetry(): measureQueues.${connection}`, QUEUE_NAMES, queues);
-  return settings;
-}
+export type TelemetrySettings = v.InferOutput<typeof TELEMETRY_OPTIONS>;

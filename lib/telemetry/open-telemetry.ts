@@ -1,9 +1,10 @@
 import { metrics, trace } from '@opentelemetry/api';
 import { QueueConfigurationException, type QueueTelemetry } from '../contract/index.js';
+import { parseOptions } from '../internal/options.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { operationAttributes, SCOPE_NAME } from './attributes.js';
 import { createInstruments, type Instruments } from './instruments.js';
-import { type OpenTelemetryOptions, telemetrySettings } from './open-telemetry.options.js';
+import { type OpenTelemetryOptions, TELEMETRY_OPTIONS } from './open-telemetry.options.js';
 import { QueueGauges } from './queue-gauges.js';
 import { continueJobSpan, startJobSpan, startPushSpan, startStepSpan } from './spans.js';
 
@@ -18,14 +19,14 @@ const OPENTELEMETRY: Peer = {
  * Records traces and metrics that follow OpenTelemetry's messaging conventions. Start the SDK before you create the
  * application, so that its global providers and propagator are used.
  *
- * Throws `QueueConfigurationException` or `InvalidQueueArgumentException` for an invalid option.
+ * Throws `QueueConfigurationException` for an invalid option.
  *
  * @example KinetisQueueModule.forRoot({ connections, telemetry: openTelemetry() })
  * @publicApi
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): QueueTelemetry {
   checkPeer(OPENTELEMETRY);
-  const settings = telemetrySettings(options);
+  const settings = parseOptions('openTelemetry()', TELEMETRY_OPTIONS, options, QueueConfigurationException);
   // The global tracer is a proxy that finds the SDK later. Meters have no such proxy, so they are created on first use.
   const tracer = (settings.tracerProvider ?? trace.getTracerProvider()).getTracer(SCOPE_NAME);
   let createdInstruments: Instruments | undefined;
