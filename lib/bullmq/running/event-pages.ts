@@ -25,13 +25,13 @@ export type QueueEvent = readonly [
   time: number,
 ];
 
-/** Version 0.3.0 has only the first two fields. An event named `outcome` stands for the next of `outcomes`. */
+/** An event named `outcome` stands for the next of `outcomes`. */
 export interface Page {
   readonly at: number;
   readonly outcomes: readonly Outcome[];
-  readonly events?: readonly QueueEvent[];
+  readonly events: readonly QueueEvent[];
   /** The writer's time, shortly before `at`. */
-  readonly time?: number;
+  readonly time: number;
 }
 
 /** How long events are gathered: with a listener in this process, with one elsewhere, and without one. */
@@ -47,8 +47,7 @@ export const POLL_MS = 100;
 const checks = new SharedInterval(POLL_MS);
 
 /** Returns the events of a page that may have happened since a time of the store. */
-export function eventsIn({ at, outcomes, events, time = 0 }: Page, since: number): QueueEvent[] {
-  if (events === undefined) return outcomes.map((outcome) => ['outcome', null, outcome, outcome[4] ?? at, 0]);
+export function eventsIn({ at, outcomes, events, time }: Page, since: number): QueueEvent[] {
   const rest = outcomes.values();
   return events
     .map((event) => mapOutcome(event, () => rest.next().value ?? null))
