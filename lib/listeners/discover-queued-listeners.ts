@@ -60,14 +60,13 @@ const listenersByApplication = new WeakMap<ModulesContainer, readonly QueuedList
  * @throws JobDeclarationException for a repeated id, a minified class name, or a parameter that is not serializable
  */
 export function discoverQueuedListeners(modules: ModulesContainer): readonly QueuedListener[] {
-  const known = listenersByApplication.get(modules);
-  if (known !== undefined) return known;
-  const listeners = componentsOf(modules).flatMap(({ wrapper, host }) =>
-    listenersOf(wrapper, queuedEventMarks).map((mark) => createListener(mark, wrapper, host)),
-  );
-  assertUniqueIds(listeners);
-  listenersByApplication.set(modules, listeners);
-  return listeners;
+  return listenersByApplication.getOrInsertComputed(modules, () => {
+    const listeners = componentsOf(modules).flatMap(({ wrapper, host }) =>
+      listenersOf(wrapper, queuedEventMarks).map((mark) => createListener(mark, wrapper, host)),
+    );
+    assertUniqueIds(listeners);
+    return listeners;
+  });
 }
 
 function createListener(

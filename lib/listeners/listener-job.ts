@@ -1,5 +1,6 @@
 import { JobDeclarationException } from '../contract/index.js';
-import { type ArgumentPlan, planArgument, type SerializableClass } from '../jobs/arguments/argument-plan.js';
+import { orUndefined } from '../internal/or-undefined.js';
+import { type ArgumentPlan, planArgument } from '../jobs/arguments/argument-plan.js';
 import { builtInCodec, type Codec, plainCodec, stringCodec } from '../jobs/arguments/built-in-codecs.js';
 import { CodecFailure } from '../jobs/arguments/custom-codecs.js';
 import { describeLostField, LOST_FIELD_ADVICE, privateGettersOf } from '../jobs/arguments/lost-fields.js';
@@ -211,7 +212,8 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
   const args = planConstructor(target, null, { title, isJob: false, job, prefix: `${name}.` });
   const type = { name: job, target, args, privateGetters: privateGettersOf({ name: job, target, args }) };
   // emit() can only log the error of a push, so the event would be lost. A sample finds most such fields at the boot.
-  const sample = args.length > 0 ? sampleOf(type) : null;
+  // There is none if the constructor needs real arguments.
+  const sample = args.length > 0 && orUndefined(() => new target(...args.map(() => '1')));
   const generated = sample && describeLostField(type, sample);
   if (generated) throw new JobDeclarationException(`${title} has ${generated}. ${LOST_FIELD_ADVICE}`);
   return {
@@ -238,13 +240,4 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
       throw new InvalidValue(`an object whose properties cannot be set on a new ${target.name}`);
     },
   };
-}
-
-/** Returns null if the constructor needs real arguments. */
-function sampleOf({ target, args }: SerializableClass): object | null {
-  try {
-    return new target(...args.map(() => '1'));
-  } catch {
-    return null;
-  }
 }

@@ -86,8 +86,7 @@ const isDebounced = ({ label }: StoredForm): boolean => label.opts.deduplication
 function addTo(binding: QueueBinding, forms: readonly StoredForm[], transaction: unknown): Promise<string[]> {
   // A transaction may wait for another one, so it has no place in the order.
   if (transaction !== undefined) return addInTransaction(binding, forms, transaction);
-  if (!adders.has(binding)) adders.set(binding, new Adder(binding));
-  return (adders.get(binding) as Adder).add(forms);
+  return adders.getOrInsertComputed(binding, () => new Adder(binding)).add(forms);
 }
 
 async function addInTransaction(

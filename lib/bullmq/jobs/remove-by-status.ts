@@ -34,10 +34,8 @@ const batchers = new WeakMap<QueueBinding, Batcher<string, ShortRemoval | undefi
 
 /** Returns undefined if the caller must look for the job, which may still exist. The calls of one tick share their requests. */
 export function shortRemovalOf(binding: QueueBinding, id: string): Promise<ShortRemoval | undefined> {
-  let batcher = batchers.get(binding);
-  if (batcher === undefined)
-    batchers.set(binding, (batcher = new Batcher({ send: (ids) => prepareAll(binding, ids) })));
-  return batcher.add(id);
+  const send = (ids: string[]) => prepareAll(binding, ids);
+  return batchers.getOrInsertComputed(binding, () => new Batcher({ send })).add(id);
 }
 
 async function prepareAll(binding: QueueBinding, ids: readonly string[]) {

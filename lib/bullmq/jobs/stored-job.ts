@@ -9,6 +9,7 @@ import {
 import { NO_KEYS, openArguments } from '../../encryption/index.js';
 import { BULLMQ_PREFIX } from '../../features/schedules/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
+import { orUndefined } from '../../internal/or-undefined.js';
 import { taggedCodec } from '../../jobs/arguments/tagged-codec.js';
 import { type DefinedJobClass, defineJob } from '../../jobs/define-job.js';
 import type { DefinedJob } from '../../jobs/index.js';
@@ -112,12 +113,8 @@ export function scheduleNameOf(queue: string, id: string): string {
 }
 
 export function labelOf(metadata: Readonly<Record<string, string>> | null | undefined): Label | null {
-  try {
-    const label = JSON.parse(metadata?.['bullmq'] ?? 'null') as Label | null;
-    return label?.opts ? label : null;
-  } catch {
-    return null;
-  }
+  const label = orUndefined(() => JSON.parse(metadata?.['bullmq'] ?? 'null') as Label | null);
+  return label?.opts ? label : null;
 }
 
 /**

@@ -206,10 +206,8 @@ export class ChildRunner {
 
   /** A log is kept, because it gives some warnings only once. */
   #logOf({ connection, worker }: RunRequest): WorkerLog {
-    const key = `${connection}/${worker}`;
-    const log = this.#logs.get(key) ?? new WorkerLog(this.#dependencies.logger, connection, worker);
-    this.#logs.set(key, log);
-    return log;
+    const create = () => new WorkerLog(this.#dependencies.logger, connection, worker);
+    return this.#logs.getOrInsertComputed(`${connection}/${worker}`, create);
   }
 }
 
