@@ -134,12 +134,7 @@ async function store(all: readonly RowPush[]): Promise<(() => void)[]> {
     const own = all.filter((each) => each.connection === connection);
     const [pushes, jobs] = [own.map(({ push }) => push), own.map(({ job }) => job)];
     const policies = own.map(({ onDuplicate }) => onDuplicate);
-    // A clash of keys that is found after the commit cannot keep the row among the failed jobs. But an outbox must take rows
-    // while its backend is down, so it looks only for keys in the state store.
-    const findsClashesFirst = connection.staging === null || !connection.backend.capabilities.unique;
-    const storeJobs = policies.includes('replace')
-      ? connection.feature(Keys).storeWith({ onDuplicate: policies, findsClashesFirst })
-      : undefined;
+    const storeJobs = policies.includes('replace') ? connection.feature(Keys).storeWith(policies) : undefined;
     const storing = connection.pusher.storeEncoded(pushes, jobs, null, storeJobs);
     const hasSeparateStore = connection.hasStateStore && !connection.stateJoinsTransaction;
     const asksThatStore = hasSeparateStore && pushes.some(({ uniqueKey }) => uniqueKey !== null);

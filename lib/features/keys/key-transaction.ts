@@ -95,6 +95,12 @@ export class KeyTransaction implements Reader {
     return { ...(await this.read(nextJobs.records, key)), pending };
   }
 
+  /** Like `contendersOf()`, but a key that cannot be read counts as free. The worker that applies the intent looks again. */
+  async readableContendersOf(entry: KeyedEntry): Promise<Contenders> {
+    const reading = this.readKey(entry.key as string).then((view) => this.contendersOf(entry, view));
+    return (await reading.catch(ignoreUnlessAborted)) ?? {};
+  }
+
   /** Returns the jobs that would be in the way of an entry if all intents were applied. */
   async contendersOf(entry: KeyedEntry, { value, now, pending = [] }: KeyWithIntents): Promise<Contenders> {
     const { holders } = this.#parts;
@@ -150,11 +156,7 @@ export class KeyTransaction implements Reader {
     const backend: JoiningBackend = this.#parts.connection.backend;
     if (backend.removeUncommitted === undefined) return { status: 'applied' };
     try {
-      const found = await this.#inRecord(key as string).catch((error: unknown) =>
-        error instanceof ServerRefused && error.abortsTransaction
-          ? Promise.reject(error)
-          : ignoreOutage(error),
-      );
+      const found = await this.#inRecord(key as string).catch(ignoreUnlessAborted);
       const holder = ownerOf(found ?? {}, onDuplicate);
       if (holder === null) return { status: 'applied' };
       await backend.removeUncommitted(this.#transaction, job);
@@ -182,4 +184,9 @@ export class KeyTransaction implements Reader {
     }
     return null;
   }
+}
+
+function ignoreUnlessAborted(error: unknown): undefined {
+  if (error instanceof ServerRefused && error.abortsTransaction) throw error;
+  ignoreOutage(error);
 }

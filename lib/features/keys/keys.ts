@@ -54,7 +54,7 @@ import {
   UNUSED_KEY,
 } from './key-record.js';
 import { KeyRuns } from './key-runs.js';
-import { KeyedPush, type KeyPolicies } from './keyed-pushes.js';
+import { KeyedPush } from './keyed-pushes.js';
 import { NextJobs } from './next-jobs.js';
 import { type Holder, jobToFind, type KeyRule } from './ownership.js';
 import { rescheduleInRecord } from './reschedule.js';
@@ -99,8 +99,8 @@ export class Keys implements WorkerFeature, KeyedWriter {
     return new KeyedPush(this.#parts, options, rule).store(jobs);
   }
 
-  /** Returns a function that stores encoded jobs. A replacement must be tracked. */
-  storeWith(policies: KeyPolicies): KeyedWriter['store'] {
+  /** Returns a function that stores encoded jobs. `policies` has the `onDuplicate` of each, and a replacement must be tracked. */
+  storeWith(policies: readonly OnDuplicate[]): KeyedWriter['store'] {
     return (jobs, options) => new KeyedPush(this.#parts, options).store(jobs, policies);
   }
 
@@ -250,7 +250,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
       connection.state(what);
       return { ...request, options: { ...options, track: forcedTracking(options.track) } };
     });
-    return { requests, store: delivers ? this.storeWith({ onDuplicate: policies }) : undefined };
+    return { requests, store: delivers ? this.storeWith(policies) : undefined };
   }
 
   async #read(key: string): Promise<KeyView> {

@@ -13,7 +13,7 @@ import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { DATABASES, openInbox } from '../inbox/inbox-fixture.js';
 import { COMMITTED, memoryOutbox, OutboxFixture } from '../outbox/outbox-fixture.js';
 import { timedSite } from '../schedules/support.js';
-import { describeOnDatabases, Workflow } from './database.js';
+import { describeOnDatabases, describeOnServers, Workflow } from './database.js';
 
 const Ship = defineJob('Ship');
 const KEY = { uniqueKey: 'secret-42' };
@@ -273,6 +273,8 @@ describe('a clash that is found after the push', () => {
   });
 });
 
+const ORDERED: PushOptions = { ...REPLACE, queue: 'ordered', group: 'g' };
+
 describeOnDatabases('a key of another class in a transaction', (open) => {
   it.for([true, false])(
     'rejects the push, and the transaction commits (state store: %s)',
@@ -304,27 +306,50 @@ describeOnDatabases('a key of another class in a transaction', (open) => {
     expect(await runAll()).toEqual([]);
   });
 
-  it('fails a replacement after the commit, whether the holder was stored or is a replacement too', async () => {
-    const { main, queue, committed, runAll } = await open();
+  it('rejects a replacement, whether the holder was stored or is a replacement too', async () => {
+    const { queue, committed, runAll } = await open();
     await queue.push(new Workflow('stored'), { uniqueKey: 'stored' });
-    const ids = await committed(async (transaction) => {
-      const replace = (pushed: object, uniqueKey: string) =>
-        queue.push(pushed, { ...REPLACE, uniqueKey, transaction });
-      await replace(job('own'), 'own');
-      return [await replace(new Ship(), 'stored'), await replace(new Ship(), 'own')];
+    await committed(async (transaction) => {
+      await queue.push(job('own'), { ...REPLACE, uniqueKey: 'own', transaction });
+      for (const uniqueKey of ['stored', 'own'])
+        await expect(queue.push(new Ship(), { ...REPLACE, uniqueKey, transaction })).rejects.toMatchObject(
+          CLASH,
+        );
     });
-    await fireTimers(main.connection, () => undefined);
     expect((await runAll()).toSorted()).toEqual(['own', 'stored']);
-    const failed = { state: 'failed', error: { message: expect.stringContaining('Ship') } };
-    for (const id of ids) expect(await queue.job(id).status()).toMatchObject(failed);
   });
 
-  it('rejects a replacement in an ordered group, or lets its worker fail it', async () => {
-    const { main, queue, committed, runAll } = await open();
-    const ordered: PushOptions = { ...REPLACE, queue: 'ordered', group: 'g' };
+  it('rejects a replacement in an ordered group', async () => {
+    const { queue, committed } = await open();
+    await queue.push(new Ship(), { ...KEY, queue: 'ordered', delaySeconds: 60 });
+    await expect(queue.push(job(), ORDERED)).rejects.toMatchObject(CLASH);
+    await committed((transaction) =>
+      expect(queue.push(job(), { ...ORDERED, transaction })).rejects.toMatchObject(CLASH),
+    );
+  });
+});
+
+describeOnServers('a key that another class takes before a replacement commits', (open) => {
+  it('fails the replacement, and leaves that job alone', async () => {
+    const { main, queue, begin, runAll } = await open();
+    const transaction = await begin();
+    const id = await queue.push(new Ship(), { ...REPLACE, transaction });
+    await queue.push(new Workflow('stored'), KEY);
+    await transaction.commit();
+    await fireTimers(main.connection, () => undefined);
+    expect(await runAll()).toEqual(['stored']);
+    expect(await queue.job(id).status()).toMatchObject({
+      state: 'failed',
+      error: { message: expect.stringContaining('Ship') },
+    });
+  });
+
+  it('lets its worker fail it in an ordered group', async () => {
+    const { main, queue, begin, runAll } = await open();
+    const transaction = await begin();
+    const id = await queue.push(job(), { ...ORDERED, transaction });
     const holder = await queue.push(new Ship(), { ...KEY, queue: 'ordered', delaySeconds: 60 });
-    await expect(queue.push(job(), ordered)).rejects.toMatchObject(CLASH);
-    const id = await committed((transaction) => queue.push(job(), { ...ordered, transaction }));
+    await transaction.commit();
     expect(await runAll('ordered')).toEqual([]);
     expect((await main.admin.failed.list()).jobs).toMatchObject([{ id, failure: { message: NAMES_BOTH } }]);
     const found = await queue.find(KEY.uniqueKey, { queue: 'ordered' });
