@@ -15,8 +15,8 @@ const BATCH_SIZE = 1_000;
 const MAX_BODIES = 100;
 
 /** Deletes the ready and delayed jobs that have no group, and returns their number. */
-export function clearUngrouped(client: SqlClient, queue: string, batchSize: number): Promise<number> {
-  return deleteInBatches(batchSize, (limit) =>
+export function clearUngrouped(client: SqlClient, queue: string): Promise<number> {
+  return deleteInBatches(CLEAR_BATCH_SIZE, (limit) =>
     client.session(async (session, { sql }) => {
       const ready = await run(session, sql.clearReady, { queue, limit });
       if (ready >= limit) return ready;

@@ -6,7 +6,6 @@ import {
 } from '../../contract/index.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { EveryNth } from '../../internal/every-nth.js';
-import { all, first } from './dialects/statement.js';
 import { queuesOf } from './job-row.js';
 import { StatementFailed } from './server-errors.js';
 import type { SqlClient, Work } from './sql-client.js';
@@ -118,13 +117,13 @@ export class FailedJobsPruner {
     if (suspects.size === 0) return;
     this.#nextSweepAt =
       performance.now() + Math.min(SWEEP_INTERVAL_MS, this.#retention.maxAgeSeconds * 1_000);
-    const rows = await this.#client.session((session, { sql }) => all(session, sql.failedQueues));
+    const rows = await this.#client.read('failedQueues');
     for (const queue of queuesOf(rows)) if (suspects.has(queue)) this.#makeDue(queue);
   }
 
   async #pruneQueue(queue: string, failures: number): Promise<void> {
     const { maxAgeSeconds, maxCount } = this.#limitsOf(queue);
-    const ends = await this.#client.session((session, { sql }) => first(session, sql.failedEnds, { queue }));
+    const [ends] = await this.#client.read('failedEnds', { queue });
     const oldestMs = Number(ends?.['oldest_ms']);
     if (failures > 0) await this.#sweep(queue, oldestMs);
     const old = { queue, maxAgeMs: Math.ceil(maxAgeSeconds * 1_000), limit: FAILED_BATCH_SIZE };
@@ -157,9 +156,8 @@ export class FailedJobsPruner {
   }
 
   async #pruneExcess(queue: string, maxCount: number): Promise<void> {
-    const values = { queue, offset: maxCount };
-    const newest = await this.#client.session((session, { sql }) => first(session, sql.newestExcess, values));
-    if (newest === null) return;
+    const [newest] = await this.#client.read('newestExcess', { queue, offset: maxCount });
+    if (newest === undefined) return;
     const batch = {
       queue,
       seq: Number(newest['seq']),

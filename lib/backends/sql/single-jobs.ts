@@ -1,6 +1,6 @@
 import type { JobReschedule } from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
-import { all, textList } from './dialects/statement.js';
+import { textList } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { changeJob } from './groups/grouped-jobs.js';
 import { isStorableId } from './job-row.js';
@@ -13,10 +13,14 @@ import type { SqlClient } from './sql-client.js';
 /** Finds and changes single jobs. A bulk push does that for each of its jobs, so a queue's calls of one tick share statements. */
 export class SingleJobs {
   readonly #byId = new Batchers((queue) =>
-    lookupsBy('id', (ids) => translated('browse()', this.#read('findJobs', queue, ids))),
+    lookupsBy('id', (ids) =>
+      translated('browse()', this.#client.read('findJobs', { queue, ...textList(ids) })),
+    ),
   );
   readonly byKey = new Batchers((queue) =>
-    lookupsBy('unique_key', (keys) => translated('find()', this.#read('findByKeys', queue, keys))),
+    lookupsBy('unique_key', (keys) =>
+      translated('find()', this.#client.read('findByKeys', { queue, ...textList(keys) })),
+    ),
   );
   readonly #removals = new Batchers<string, boolean | null>((queue) => ({
     maxCount: MAX_REMOVALS,
@@ -60,13 +64,5 @@ export class SingleJobs {
       if (failedAs(error, 'forbidden')) return ids.map(() => null);
       throw error;
     }
-  }
-
-  #read(
-    name: 'findJobs' | 'findByKeys',
-    queue: string,
-    texts: readonly string[],
-  ): Promise<readonly SqlRow[]> {
-    return this.#client.session((session, { sql }) => all(session, sql[name], { queue, ...textList(texts) }));
   }
 }

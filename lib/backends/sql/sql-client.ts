@@ -1,11 +1,13 @@
 import { QueueException } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { atEndOfTick } from '../../internal/time.js';
-import type { SqlDialect } from './dialects/sql-dialect.js';
+import type { CommonName, SqlDialect } from './dialects/sql-dialect.js';
+import { all, type Values } from './dialects/statement.js';
 import {
   AcquireFailed,
   cannotConnect,
   type SessionOptions,
+  type SqlRow,
   type SqlSession,
 } from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
@@ -87,6 +89,11 @@ export class SqlClient {
       await this.searchAgainAfter(error);
       throw error;
     }
+  }
+
+  /** Runs one statement in a session of its own, and returns its rows. */
+  read(statement: CommonName, values?: Values): Promise<readonly SqlRow[]> {
+    return this.session((session, { sql }) => all(session, sql[statement], values));
   }
 
   /** Tables that have gone missing may be in the other schema by now: moved, or dropped and migrated again. It never rejects. */

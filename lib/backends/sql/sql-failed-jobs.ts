@@ -102,15 +102,11 @@ export class SqlFailedJobs {
     const last = Number((await this.#read('lastFailed'))[0]?.['seq'] ?? 0);
     let flushed = 0;
     for (let after = 0; after < last;) {
-      const range = { queue: queue ?? null, after, last, limit: FAILED_BATCH_SIZE };
+      const [statement, range] = ofQueue('oldestFailed', queue, { after, last, limit: FAILED_BATCH_SIZE });
       const batch = await this.#run((session, { sql }) =>
         // SQLite could otherwise give the position of a job that has just been retried to a new failure.
         session.atomically(async () => {
-          const rows = await all(
-            session,
-            queue === undefined ? sql.oldestFailed : sql.oldestFailedOfQueue,
-            range,
-          );
+          const rows = await all(session, sql[statement], range);
           const seqs = seqsOf(rows.filter((row) => Number(row['failed_at']) < time.getTime()));
           const removed = seqs.length === 0 ? 0 : await run(session, sql.removeFailed, seqList(seqs));
           return { removed, lastRead: seqsOf(rows).at(-1) };
@@ -171,7 +167,7 @@ export class SqlFailedJobs {
   }
 
   #read(statement: CommonName, values?: Values): Promise<readonly SqlRow[]> {
-    return this.#run((session, { sql }) => all(session, sql[statement], values));
+    return translated('failed jobs', this.#client.read(statement, values));
   }
 
   #write(statement: CommonName, values: Values): Promise<number> {

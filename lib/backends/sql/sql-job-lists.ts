@@ -14,7 +14,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import type { CommonName } from './dialects/sql-dialect.js';
-import { all, textList, type Values } from './dialects/statement.js';
+import { textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { listJobs } from './groups/grouped-jobs.js';
 import { countsOf, foundJobOf, JOB_STATES, storedFailedJobOf, storedJobOf } from './job-row.js';
@@ -60,8 +60,7 @@ export class SqlJobLists implements MergeableLists {
   }
 
   #read(action: string, statement: CommonName, values: Values): Promise<readonly SqlRow[]> {
-    const reading = this.#client.session((session, { sql }) => all(session, sql[statement], values));
-    return translated(action, reading);
+    return translated(action, this.#client.read(statement, values));
   }
 }
 

@@ -49,8 +49,7 @@ export type SqliteClass = new (file: string) => SqliteHandle;
 const prepared = new WeakMap<SqliteHandle, Map<string, PreparedStatement>>();
 
 function prepare(handle: SqliteHandle, sql: string): PreparedStatement {
-  let statements = prepared.get(handle);
-  if (statements === undefined) prepared.set(handle, (statements = new Map()));
+  const statements = prepared.getOrInsertComputed(handle, () => new Map());
   let statement = statements.get(sql);
   if (statement === undefined) {
     statement = handle.prepare(sql);

@@ -11,7 +11,7 @@ import type { FencedSettlement, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, run, seqList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, foundJobOf, JOB_STATES, standingOf } from '../job-row.js';
-import { decodeGroup } from './group-row.js';
+import { decodeGroup, numberOrNull, textOrNull } from './group-row.js';
 
 // The operations on the jobs of a queue that may have grouped jobs. Each uses the columns of groups only after it has found
 // such a job, so that all of them work on tables of version 1.
@@ -151,17 +151,16 @@ function seqListOf(entries: readonly FencedSettlement[]) {
 
 /** A worker regroups only a job that it has decoded, so the columns are valid. */
 function regrouped(row: SqlRow, { changes, delaySeconds, group }: ReturnSettlement): NewJob {
-  const { lease_seconds: leaseSeconds, unique_key: uniqueKey } = row;
   const header = {
     v: Number(row['v']),
     serial: Number(row['serial']) + 1,
     attempts: changes.attempts ?? Number(row['attempts']),
     deferrals: changes.deferrals ?? Number(row['deferrals']),
     graceRounds: changes.graceRounds ?? Number(row['grace_rounds']),
-    leaseSeconds: leaseSeconds === null ? null : Number(leaseSeconds),
+    leaseSeconds: numberOrNull(row['lease_seconds']),
     priority: Number(row['priority']),
     rank: changes.rank ?? Number(row['priority']),
-    uniqueKey: uniqueKey === null ? null : String(uniqueKey),
+    uniqueKey: textOrNull(row['unique_key']),
   };
   const body = String(decodeStoredBody(row['body']));
   return { id: String(row['id']), queue: String(row['queue']), header, body, delaySeconds, group };

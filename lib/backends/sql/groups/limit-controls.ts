@@ -13,11 +13,7 @@ import type { GroupTable } from './group-table.js';
 import { configuredLimits } from './limit-status.js';
 import type { SqlGroups } from './sql-groups.js';
 
-export function limitControls(
-  groups: SqlGroups,
-  notifications: Notifications,
-  batchSize: number,
-): BuiltInLimitControls {
+export function limitControls(groups: SqlGroups, notifications: Notifications): BuiltInLimitControls {
   const change = async (
     call: string,
     queue: string,
@@ -38,7 +34,7 @@ export function limitControls(
       translated('pauseGroup()', groups.pauseFor(queue, group, ENDLESS_PAUSE / 1_000)),
     resumeGroup: (queue, group) =>
       change('resumeGroup()', queue, (table) => resume(table, encodeGroup(group))),
-    clearGroup: (queue, group) => translated('clearGroup()', groups.clear(queue, batchSize, group)),
+    clearGroup: (queue, group) => translated('clearGroup()', groups.clear(queue, group)),
     groupStatus: (queue, group) => translated('group()', groups.groupStatus(queue, group)),
   };
 }
