@@ -14,82 +14,73 @@ import {
   type PartialChunk,
   type Pause,
   type Rate,
-  startsAllowed,
+  roomOf,
 } from '../../contract/index.js';
 import { BinaryHeap } from '../../internal/binary-heap.js';
 import { type MemoryEntry, ReadyJobs } from './memory-entry.js';
 
 /** The concurrency, the rate and the timed pause of a queue or of a group. */
 export class Limit {
-  #concurrency: number;
-  #rate: Rate | undefined;
-  #fullAt = -Infinity;
-  #pausedUntil = -Infinity;
+  #settings: Omit<LimitSettings, 'perGroup'> | undefined;
   #pausedAt = 0;
+  fullAt = -Infinity;
+  pausedUntil = -Infinity;
   running = 0;
 
-  constructor(settings: Omit<LimitSettings, 'perGroup'> = {}) {
-    this.#concurrency = settings.concurrency ?? Infinity;
-    this.#rate = settings.rate;
+  constructor(settings?: Omit<LimitSettings, 'perGroup'>) {
+    this.#settings = settings;
+  }
+
+  get #rate(): Rate | undefined {
+    return this.#settings?.rate;
   }
 
   change(settings: Omit<LimitSettings, 'perGroup'> | undefined, now: number): void {
-    this.#concurrency = settings?.concurrency ?? Infinity;
-    this.#rate = settings?.rate;
-    this.#fullAt = this.#rate ? Math.min(this.#fullAt, latestFullAt(this.#rate, now)) : -Infinity;
-  }
-
-  get pausedUntil(): number {
-    return this.#pausedUntil;
+    this.#settings = settings;
+    this.fullAt = this.#rate ? Math.min(this.fullAt, latestFullAt(this.#rate, now)) : -Infinity;
   }
 
   heldBy(now: number): Exclude<LimitReason, 'order'> | null {
-    if (now < this.#pausedUntil) return 'paused';
-    if (this.running >= this.#concurrency) return 'concurrency';
-    return this.#rate !== undefined && startsAllowed(this.#rate, this.#fullAt, now) === 0 ? 'rate' : null;
+    return roomOf(this, this.#settings, this.running, now).heldBy;
   }
 
   /** How many jobs may start now. */
   room(now: number): number {
-    if (this.heldBy(now) !== null) return 0;
-    return Math.min(
-      this.#concurrency - this.running,
-      this.#rate ? startsAllowed(this.#rate, this.#fullAt, now) : Infinity,
-    );
+    return roomOf(this, this.#settings, this.running, now).room;
   }
 
   /** The earliest time at which a job may start. It is `Infinity` until a running job ends, if one has to. */
   get opensAt(): number {
-    if (this.running >= this.#concurrency) return Infinity;
-    return Math.max(this.#pausedUntil, this.#rate ? nextStartAt(this.#rate, this.#fullAt) : -Infinity);
+    if (this.running >= (this.#settings?.concurrency ?? Infinity)) return Infinity;
+    return Math.max(this.pausedUntil, this.#rate ? nextStartAt(this.#rate, this.fullAt) : -Infinity);
   }
 
   /** From this time on, earlier starts and pauses have no effect. */
   get expiresAt(): number {
-    return Math.max(this.#pausedUntil, this.#fullAt);
+    return Math.max(this.pausedUntil, this.fullAt);
   }
 
   start(now: number): void {
     this.running += 1;
-    if (this.#rate !== undefined) this.#fullAt = afterStarts(this.#rate, this.#fullAt, now, 1);
+    if (this.#rate !== undefined) this.fullAt = afterStarts(this.#rate, this.fullAt, now, 1);
   }
 
   refund(since: number, now: number): void {
     if (this.#rate !== undefined)
-      this.#fullAt = afterRefund(this.#rate, this.#fullAt, now, { count: 1, since });
+      this.fullAt = afterRefund(this.#rate, this.fullAt, now, { count: 1, since });
   }
 
   activePause(group: string | null, now: number): Pause[] {
-    return activePause(group, this.#pausedAt, this.#pausedUntil, now);
+    return activePause(group, this.#pausedAt, this.pausedUntil, now);
   }
 
   pauseUntil(time: number, now: number): void {
-    if (this.#pausedUntil <= now) this.#pausedAt = now;
-    this.#pausedUntil = Math.max(this.#pausedUntil, time);
+    if (this.pausedUntil <= now) this.#pausedAt = now;
+    this.pausedUntil = Math.max(this.pausedUntil, time);
   }
 
   resume(): void {
-    this.#pausedUntil = -Infinity;
+    this.pausedUntil = -Infinity;
   }
 }
 
@@ -338,9 +329,7 @@ export class MemoryGroups {
 
   #group(name: string | undefined): Group {
     if (name === undefined) return this.#plain;
-    let group = this.#groups.get(name);
-    if (group === undefined) this.#groups.set(name, (group = new Group(name, new Limit(this.#settings))));
-    return group;
+    return this.#groups.getOrInsertComputed(name, () => new Group(name, new Limit(this.#settings)));
   }
 
   #all(): Group[] {
