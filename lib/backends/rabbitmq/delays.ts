@@ -77,11 +77,7 @@ export function ladderKey(seconds: number): string {
  * Returns the tiers up to `highest`, which need the work queue to exist. All of them are declared before a publish,
  * because a lower exchange would silently drop a message that it cannot route.
  */
-export function ladderTopology(
-  workQueue: string,
-  type: QueueType,
-  highest: number = LADDER_TIERS - 1,
-): Topology {
+export function ladderTopology(workQueue: string, type: QueueType, highest: number): Topology {
   return Array.from({ length: highest + 1 }, (_, tier) => tierTopology(workQueue, type, tier)).flat();
 }
 
@@ -102,9 +98,9 @@ function tierTopology(workQueue: string, type: QueueType, tier: number): Topolog
   return [...bypass, queue, binding(exchange, whereBitIs(1), queue)];
 }
 
-/** Returns the names of the ladder's queues from the top down, which is the order in which a job passes them. */
+/** Returns the names of the ladder's queues from the lowest up. */
 export function ladderQueues(workQueue: string): readonly string[] {
-  return Array.from({ length: LADDER_TIERS }, (_, tier) => tierQueueName(workQueue, 2 ** tier)).toReversed();
+  return Array.from({ length: LADDER_TIERS }, (_, tier) => tierQueueName(workQueue, 2 ** tier));
 }
 
 export function longestHoldMs(granularityMs: number): number {

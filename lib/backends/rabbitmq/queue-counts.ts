@@ -58,7 +58,7 @@ export async function clearQueue(
  */
 async function existingTiers(channel: PassiveChannel, workQueue: string): Promise<Replies.AssertQueue[]> {
   const tiers = [];
-  for (const name of ladderQueues(workQueue).toReversed()) {
+  for (const name of ladderQueues(workQueue)) {
     const tier = await channel.checkQueue(name);
     if (tier === null) break;
     tiers.push(tier);

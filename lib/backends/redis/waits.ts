@@ -198,19 +198,14 @@ export class Waits {
   }
 
   #lineOf(queue: string): Line {
-    let line = this.#lines.get(queue);
-    if (line === undefined) {
-      line = {
-        dueAt: Infinity,
-        announcedAt: -Infinity,
-        checkedAt: -Infinity,
-        ahead: new Set(),
-        isFull: false,
-        isUrgent: false,
-      };
-      this.#lines.set(queue, line);
-    }
-    return line;
+    return this.#lines.getOrInsertComputed(queue, () => ({
+      dueAt: Infinity,
+      announcedAt: -Infinity,
+      checkedAt: -Infinity,
+      ahead: new Set(),
+      isFull: false,
+      isUrgent: false,
+    }));
   }
 }
 

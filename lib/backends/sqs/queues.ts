@@ -212,13 +212,11 @@ export class SqsQueues {
   }
 
   #urlOf(name: string): Promise<string> {
-    let url = this.#urls.get(name);
-    if (url === undefined) {
-      url = this.#lookUp(name);
-      this.#urls.set(name, url);
+    return this.#urls.getOrInsertComputed(name, () => {
+      const url = this.#lookUp(name);
       url.catch(() => this.#urls.delete(name));
-    }
-    return url;
+      return url;
+    });
   }
 
   /** If the lookup fails, the request that needed the URL was certainly not sent. */

@@ -126,11 +126,7 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
     return result;
   }
 
-  count(queue: string): Promise<QueueCounts> {
-    return this.#count(queue);
-  }
-
-  async #count(queue: QueueRef): Promise<QueueCounts> {
+  async count(queue: QueueRef): Promise<QueueCounts> {
     const attributes = await this.#queues.attributes(queue, [
       'ApproximateNumberOfMessages',
       'ApproximateNumberOfMessagesDelayed',
@@ -157,7 +153,7 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
     const write = { status: 'skipped', reason: 'SQS cannot test a write without storing a message' } as const;
     if (queue === undefined) return { read: { status: 'skipped', reason: 'no queue was named' }, write };
     const count = (): Promise<unknown> =>
-      this.#count(queue).catch((error: unknown) => {
+      this.count(queue).catch((error: unknown) => {
         // Any other error is a response, which the check of that queue reports.
         if (error instanceof ConnectionFailed || error instanceof OutcomeUnknown) throw error;
       });

@@ -112,7 +112,7 @@ async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void
 async function deleteQueues(url: URL, workQueue: string): Promise<void> {
   const connection = await connect(url.href);
   const channel = await connection.createChannel();
-  for (const tier of ladderQueues(workQueue)) {
+  for (const tier of ladderQueues(workQueue).toReversed()) {
     await channel.deleteQueue(tier);
     await channel.deleteExchange(`${tier}.in`);
   }

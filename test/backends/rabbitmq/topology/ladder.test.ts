@@ -51,7 +51,7 @@ function follow(
   throw new Error(`${entry.routingKey} never ended`);
 }
 
-const whole = ladderTopology('q', 'classic');
+const whole = ladderTopology('q', 'classic', 21);
 const settings = rabbitMqSettings({});
 
 /** Every delay of the first 18 hours, and every eleventh of all others. */
@@ -62,12 +62,10 @@ function* delays(): Generator<number> {
 }
 
 it('the tiers that a key passes sum to the delay, from 1 to 4,194,303 s', () => {
-  const lowestFirst = ladderQueues('q')
-    .toReversed()
-    .map((name) => {
-      const queue = whole.find((step) => step.kind === 'queue' && step.name === name);
-      return queue?.kind === 'queue' ? Number(queue.arguments['x-message-ttl']) / 1_000 : Number.NaN;
-    });
+  const lowestFirst = ladderQueues('q').map((name) => {
+    const queue = whole.find((step) => step.kind === 'queue' && step.name === name);
+    return queue?.kind === 'queue' ? Number(queue.arguments['x-message-ttl']) / 1_000 : Number.NaN;
+  });
   const wrong: number[] = [];
   for (const seconds of delays()) {
     const words = ladderKey(seconds).split('.');
@@ -110,7 +108,7 @@ it('an hour enters at tier 2048 s and declares twelve tiers', () => {
 it('each declaration refers only to earlier ones or to the work queue', () => {
   for (const queueType of ['classic', 'quorum'] as const) {
     const known = new Set(['queue q', 'exchange ']);
-    for (const step of ladderTopology('q', queueType)) {
+    for (const step of ladderTopology('q', queueType, 21)) {
       if (step.kind === 'binding') {
         expect(known).toContain(`exchange ${step.exchange}`);
         expect(known).toContain(`${step.to.kind} ${step.to.name}`);
@@ -151,9 +149,9 @@ it.each([4_194_303.1, 4_194_304, Number.POSITIVE_INFINITY, Number.NaN, 0, -1])(
   },
 );
 
-it('the queues of the ladder are listed from the top down', () => {
+it('the queues of the ladder are listed from the lowest up', () => {
   const queues = ladderQueues('q');
   expect(queues).toHaveLength(22);
-  expect(queues[0]).toBe('q.delay.2097152s');
-  expect(queues.at(-1)).toBe('q.delay.1s');
+  expect(queues[0]).toBe('q.delay.1s');
+  expect(queues.at(-1)).toBe('q.delay.2097152s');
 });
