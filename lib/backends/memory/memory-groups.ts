@@ -329,7 +329,9 @@ export class MemoryGroups {
 
   #group(name: string | undefined): Group {
     if (name === undefined) return this.#plain;
-    return this.#groups.getOrInsertComputed(name, () => new Group(name, new Limit(this.#settings)));
+    let group = this.#groups.get(name);
+    if (group === undefined) this.#groups.set(name, (group = new Group(name, new Limit(this.#settings))));
+    return group;
   }
 
   #all(): Group[] {
