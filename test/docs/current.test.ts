@@ -21,7 +21,7 @@ const GENERATED = /^<!-- generated: (\S+) -->\n(?:(?!<!-- generated)[^])*?^<!-- 
 function snippet(source: string): string {
   const [path = '', region] = source.split('#');
   const text = readFileSync(path, 'utf8');
-  if (region === undefined) return text.replaceAll(/^ *\/\/ #(end)?region.*\n/gm, '');
+  if (region === undefined) return text.replaceAll(/^ *\/\/ (#(end)?region|@module-tag).*\n/gm, '');
   const found = new RegExp(`^( *)// #region ${region}\n([^]*?)^ *// #endregion`, 'm').exec(text);
   if (found === null) throw new Error(`${path} has no region "${region}".`);
   const [, indent = '', code = ''] = found;

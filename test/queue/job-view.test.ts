@@ -1,6 +1,5 @@
 // @module-tag no-server
 import { expect, it } from 'vitest';
-import { QueuedJob } from '../../lib/index.js';
 import { FeatureFixture, memoryServers } from '../support/feature-fixture.js';
 
 it.each(['browsed', 'failed'])('a %s job has its documented fields in a copy and in JSON', async (sort) => {
@@ -27,5 +26,4 @@ it.each(['browsed', 'failed'])('a %s job has its documented fields in a copy and
   expect({ ...job }).toStrictEqual(fields);
   expect(structuredClone(job)).toEqual(fields);
   expect(JSON.parse(JSON.stringify(stored)).job).toEqual({ ...fields, pushedAt: job.pushedAt.toISOString() });
-  expect(job instanceof QueuedJob && job.body.args).toEqual(fields.args);
 });

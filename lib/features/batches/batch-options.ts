@@ -117,7 +117,8 @@ const OWN_OPTIONS = v.object({
   retentionSeconds: v.optional(positive('seconds', 30 * 24 * 3_600)),
 });
 const CHAIN_ENTRY = knownOptions(['chain'], {
-  adviceFor: () => 'Set options on a job of the chain, as in { job, maxAttempts: 3 }.',
+  adviceFor: (key) =>
+    `Set options on a step of the chain, as in { job, maxAttempts: 3 }. ${adviceFor(key, OPTION_NAMES) ?? ''}`.trim(),
 });
 const DEPENDENCIES = v.object({
   after: v.optional(

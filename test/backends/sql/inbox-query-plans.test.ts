@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { INBOX_STATEMENTS } from '../../../lib/backends/sql/inbox/statements.generated.js';
 import { openProducer } from '../../features/inbox/inbox-fixture.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
 import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
 
 const SIZE = process.env['KINETIS_TEST_LONG'] ? 100_000 : 10_000;
@@ -113,7 +114,9 @@ const SERVERS = {
 
 describeOnEachDatabase('the plans of the inbox', (driver) => {
   it.runIf(driver === null)('neither scan nor sort the table, whatever its statistics', async () => {
-    const { query, insert } = await openProducer((await databaseAt(4, null)).connection);
+    const { connection } = await databaseAt(0, null);
+    await migrateSqlQueue(connection, { inbox: true });
+    const { query, insert } = await openProducer(connection);
     await insert({ name: 'Mine' });
     for (const change of ['select 1', 'analyze', ...fillOf(BACKLOGS['new rows']), 'analyze']) {
       await query(change);

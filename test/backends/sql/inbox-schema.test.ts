@@ -112,7 +112,7 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
     const { connection, execute } = await databaseAt(5, driver);
     await execute('drop table kinetis_queue_inbox');
     const backend = await openBackend({ connection, inbox: true });
-    expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 4 });
+    expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 5 });
     expect(await Promise.all([backend.migrate(), migrateSqlQueue(connection, { inbox: true })])).toEqual([
       5, 5,
     ]);
@@ -121,17 +121,16 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
     if (driver === postgresql) await expectNotification(inbox, 'kinetis_queue_work');
   });
 
-  it('leaves the column on_duplicate optional, and prints the SQL that adds it', async () => {
+  it('needs the column on_duplicate, and prints the SQL that adds it', async () => {
     const { connection, execute } = await databaseAt(4, driver);
     const inbox = await inboxAt(connection);
-    await expectEveryOutcome(inbox);
     const backend = await openBackend({ connection, inbox: true });
     const { statements, ...versions } = await backend.schemaState();
-    expect(versions).toEqual({ present: 4, needed: 4 });
-    expect((await backend.diagnose()).filter(({ level }) => level === 'problem')).toEqual([]);
+    expect(versions).toEqual({ present: 4, needed: 5 });
+    expect(await backend.diagnose()).toContainEqual(expect.objectContaining({ level: 'problem' }));
     for (const statement of statements) await execute(statement);
     await inbox.insert({ ...note('a'), on_duplicate: 'drop' });
-    expect(await backend.schemaState()).toEqual({ present: 5, needed: 4, statements: [] });
+    expect(await backend.schemaState()).toEqual({ present: 5, needed: 5, statements: [] });
   });
 
   it('restores the column on_duplicate after a schema diff has dropped it', async () => {

@@ -8,7 +8,4 @@ export class Note {
 }
 
 @Job({ name: 'property.brief-note', leaseSeconds: secondsOf(BRIEF_LEASE_UNITS) })
-export class BriefNote {
-  constructor(readonly text: string) {}
-  @Handle() handle(): void {}
-}
+export class BriefNote extends Note {}

@@ -1,10 +1,8 @@
 import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { defineJob, memory } from '../../../lib/index.js';
-import { migrateSqlQueue } from '../../../lib/sql.js';
 import { deferred, waitFor } from '../../support/eventually.js';
-import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
-import { DATABASES, inboxAt, openInbox, openProducer, SERVERS } from './inbox-fixture.js';
+import { DATABASES, openInbox, openProducer, SERVERS } from './inbox-fixture.js';
 
 const Reindex = defineJob('Reindex');
 const WITH_STATE = { stateStore: true };
@@ -77,23 +75,6 @@ describe.for(DATABASES)('on_duplicate on %s', (database) => {
     await inbox.ran(1);
     const rows = await inbox.query('select args from kinetis_queue_inbox order by id');
     expect(rows.map(({ args }) => JSON.parse(args).version)).toEqual(['kept', 'kept', 'newer']);
-  });
-});
-
-describeOnEachDatabase('a worker that runs during the migration', (driver) => {
-  it('reads on_duplicate from the first row that has it', async () => {
-    const { connection } = await databaseAt(4, driver);
-    const inbox = await inboxAt(connection, { ...WITH_STATE, poolSize: 1 });
-    await inbox.work([Reindex], { queues: ['other'] });
-    // PostgreSQL keeps the plan of a statement from its sixth run on.
-    for (let count = 0; count < 7; count += 1) {
-      await inbox.insert({ name: 'Reindex', args: { version: 1 }, unique_key: 'product' });
-      await inbox.emptied();
-    }
-    await migrateSqlQueue(connection, { inbox: true });
-    await inbox.insert(change(2));
-    expect(await runAll(inbox)).toEqual([2]);
-    expect(inbox.logs.filter(({ event }) => event === 'inbox.failing')).toEqual([]);
   });
 });
 

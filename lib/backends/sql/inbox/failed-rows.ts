@@ -66,11 +66,8 @@ export async function returnToInbox(
     if (found === null) continue;
     const { args } = JSON.parse(String(found['body'])) as { args: { [ARGUMENT]: InboxColumns } };
     // A row that version 0.5.0 has failed lacks `onDuplicate`.
-    const columns = args[ARGUMENT];
-    await run(session, typeof columns.onDuplicate === 'string' ? sql.insertRowWithPolicy : sql.insertRow, {
-      ...columns,
-      seq: Number(row['seq']),
-    });
+    const { onDuplicate = null, ...columns } = args[ARGUMENT];
+    await run(session, sql.insertRow, { ...columns, onDuplicate, seq: Number(row['seq']) });
     copied.push(row);
   }
   return copied;

@@ -40,9 +40,9 @@ from kinetis_queue_inbox where id = /*if postgresql sqlite: :id */ /*if mysql: c
 select @include failedBody as body from kinetis_queue_failed_jobs where seq = :seq and v <> 0;
 
 -- name: insertRow
--- Puts a failed row back. runAt: seconds since 1970. Only the variant needs the column on_duplicate.
+-- Puts a failed row back. runAt: seconds since 1970.
 -- The arguments of a large row come from the failed job at seq.
-insert into kinetis_queue_inbox (name, args, queue, priority, unique_key, metadata, run_at /*if with policy: , on_duplicate */)
+insert into kinetis_queue_inbox (name, args, queue, priority, unique_key, metadata, run_at, on_duplicate)
 values (
   :name,
   coalesce(:args, (
@@ -52,7 +52,7 @@ values (
   )),
   :queue, :priority, :uniqueKey, :metadata,
   /*if postgresql: to_timestamp(:runAt) */ /*if mysql: from_unixtime(:runAt) */
-  /*if sqlite: datetime(:runAt, 'unixepoch', 'subsec') */ /*if with policy: , :onDuplicate */
+  /*if sqlite: datetime(:runAt, 'unixepoch', 'subsec') */, :onDuplicate
 );
 
 -- name: listPostponedRows

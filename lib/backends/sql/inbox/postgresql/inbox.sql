@@ -36,13 +36,9 @@ limit kinetis_limit();
 
 -- name: lockRows
 -- Locks and returns rows, except those that another transaction has locked. Oversized texts are cut or left out.
--- If the table lacks on_duplicate, that name refers to the null of `fallback`. So a migration takes effect at the next statement.
-select locked.* from (select null::text as on_duplicate) as fallback, lateral (
-  select
-    id, name, queue, priority, inserted_at, grace_from, kinetis_now() as now, octet_length(args) as bytes,
-    case when octet_length(args) <= :maxBytes then args end as args, extract(epoch from run_at) as run_at,
-    left(unique_key, :maxLength) as unique_key, left(metadata, :maxLength) as metadata,
-    left(on_duplicate, :maxLength) as policy
-  from kinetis_queue_inbox where id = any ((select :ids::bigint[])::bigint[])
-  for update skip locked
-) as locked;
+select
+  id, name, queue, priority, inserted_at, grace_from, kinetis_now() as now, octet_length(args) as bytes,
+  case when octet_length(args) <= :maxBytes then args end as args, extract(epoch from run_at) as run_at,
+  left(unique_key, :maxLength) as unique_key, left(metadata, :maxLength) as metadata, left(on_duplicate, :maxLength) as policy
+from kinetis_queue_inbox where id = any ((select :ids::bigint[])::bigint[])
+for update skip locked;
