@@ -86,7 +86,7 @@ async function adopt(parts: AdoptionParts, push: PendingPush, occasion: Occasion
   if (fate.action === 'cancel') return cancel(parts, push);
   // A placed job is in its queue already. The record will not list it, so its worker looks for the clash and fails it.
   if (fate.action === 'fail' && !push.isPlaced)
-    await nextJobs.failForClash(push, fate.clash, occasion.report);
+    await nextJobs.failForClash(push.template, fate.clash, occasion.report);
   if (fate.action === 'displace') {
     await cancelUnlessRunning(tracker, fate.id);
     return adopt(parts, push, occasion);

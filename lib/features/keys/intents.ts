@@ -68,18 +68,13 @@ export class Intents {
       const [mayHaveAny, view] = await Promise.all([this.#mayHaveAny(key), records.read(key)]);
       if (!mayHaveAny) return view;
     }
-    await this.#apply(key, delivered);
+    await this.apply(key, delivered);
     return records.read(key);
   }
 
   /** Applies the committed intents of a key. */
   async applyAll(key: string): Promise<void> {
-    if (await this.#mayHaveAny(key)) await this.#apply(key);
-  }
-
-  /** Call after a job was placed outside a transaction. */
-  async applyPlaced(key: string): Promise<void> {
-    await this.#apply(key);
+    if (await this.#mayHaveAny(key)) await this.apply(key);
   }
 
   /** Applies the committed intents of all keys. Without a lease, the other timers stay due. */
@@ -115,12 +110,13 @@ export class Intents {
     if (record === null || value === null) return;
     const { key } = value;
     while (this.#firing.has(key)) if ((await this.#firing.get(key))?.has(record.name)) return;
-    const applying = this.#apply(key, undefined, report).finally(() => this.#firing.delete(key));
+    const applying = this.apply(key, undefined, report).finally(() => this.#firing.delete(key));
     this.#firing.set(key, applying);
     await applying;
   }
 
-  async #apply(key: string, delivered?: QueuedJob, report?: Report): Promise<ReadonlySet<string>> {
+  /** Like `applyAll()`, for a key that is known to have an intent. Returns the names of the intents that it finds. */
+  async apply(key: string, delivered?: QueuedJob, report?: Report): Promise<ReadonlySet<string>> {
     const pushes = pendingPushesOf(await this.list(key), delivered?.id);
     // The producer of a job that is being placed applies its intent afterwards.
     const ready = pushes.slice(0, pushes.findLastIndex(({ state }) => state !== 'placing') + 1);

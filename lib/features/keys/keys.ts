@@ -20,7 +20,7 @@ import {
   type PushRequest,
   type QueueConnection,
 } from '../../queue/index.js';
-import type { JobTemplate } from '../../state/index.js';
+import { ABSENT, type JobTemplate } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { LONGEST_DEADLINE_SECONDS } from '../batches/index.js';
 import {
@@ -255,7 +255,7 @@ export class Keys implements WorkerFeature, KeyedWriter {
 
   async #read(key: string): Promise<KeyView> {
     const { connection, nextJobs } = this.#parts;
-    return connection.hasStateStore ? nextJobs.records.read(key) : { now: 0, record: null, value: null };
+    return connection.hasStateStore ? nextJobs.records.read(key) : ABSENT;
   }
 
   /** A job that has not finished and has lost its key was cleared or purged. */

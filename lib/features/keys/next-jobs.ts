@@ -320,7 +320,7 @@ export class NextJobs {
       return this.advance(key, view, { report });
     }
     if (state.next && readiness && typeof readiness === 'object') {
-      const error = await this.failForClash(state.next, readiness.clash, report);
+      const error = await this.failForClash(state.next.template, readiness.clash, report);
       await update(handedOver);
       return { status: 'refused', error };
     }
@@ -476,11 +476,7 @@ export class NextJobs {
   }
 
   /** Fails a job whose push was accepted before its clash could be found. Returns its error. */
-  async failForClash(
-    { template }: Pick<NextJob, 'template'>,
-    { job }: Clash,
-    report: Report | undefined,
-  ): Promise<Error> {
+  async failForClash(template: JobTemplate, { job }: Clash, report: Report | undefined): Promise<Error> {
     const error = keyClash(template.body, job, template.queue);
     await this.#recordEnd(newJobOf(template), { state: 'failed', error });
     report?.({ event: 'timer.failed', id: template.body.id, error });
