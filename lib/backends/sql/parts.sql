@@ -69,9 +69,7 @@ removed as (
 -- name: storeUniformJobs
 -- Stores one job, or several that differ only in id and body, in the order of the lists. None has a unique key.
 -- state: 0 (ready) or 1 (delayed). A list of bodies has a record separator (U+001E) before each.
-insert into kinetis_queue_jobs (
-  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, stored_at, body
-)
+insert into kinetis_queue_jobs (@include newJobColumns, stored_at, body)
 select
   /*if several: unnest */ (:id::text /*if several: [] */),
   :queue::text, :state::smallint, clock.now + :delayMs::bigint, :rank::integer, :v::bigint, :serial::bigint,
@@ -142,10 +140,7 @@ and /*if postgresql: name <> all ((select :names::text[])::text[]) */ /*if mysql
 
 -- name: requeueFailed
 -- Copies failed jobs to their queues. Their counters start again, and their serials continue. The caller adds the `from` clause.
-insert into kinetis_queue_jobs (
-  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
-  stored_at, body
-)
+insert into kinetis_queue_jobs (@include newJobColumns, unique_key, stored_at, body)
 select
   id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
   kinetis_now(), body
@@ -170,3 +165,52 @@ case
     /*if mysql: substring_index(body, char(10 using utf8mb4), 1) */
   else body
 end
+
+-- name: listedColumns
+-- The columns with which a lookup or a list of jobs begins.
+id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key
+
+-- name: failedColumns
+-- The columns with which a failed job is read.
+seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, cause, error, message,
+stack, failed_at, @include failedBody as body
+
+-- name: newJobColumns
+-- The columns with which every insert of jobs begins.
+id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority
+
+-- name: insertFailed
+-- The caller adds the `select`.
+insert into kinetis_queue_failed_jobs (
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
+  message, stack, failed_at
+)
+
+-- name: insertRecord
+-- Inserts one record on MySQL or SQLite.
+insert into kinetis_queue_state_records (kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value)
+values (
+  :kind, :name, :version, :now, coalesce(:dueAt, :now + :dueInMs), coalesce(:expiresAt, :now + :expiresInMs), :group,
+  :position, :value
+)
+
+-- name: makeJobReady
+-- The assignments of `promote`. Their order matters on MySQL, where each sees those before it.
+-- An invalid counter is left as it is, so that the decoder rejects it.
+attempts = case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end,
+serial = kinetis_next_serial(),
+rank = case when state = 2 then priority else rank end,
+token = null,
+state = 0
+
+-- name: reservedColumns
+-- What a reserve returns on PostgreSQL. The integers share a column, because each one costs both the server and the driver time.
+concat_ws(',', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
+queue, lease_seconds, unique_key, body
+
+-- name: holderRetryInMs
+-- How long the job that holds the ordered group of the row `turns` is still delayed. `+ 0` keeps the planner on the id.
+select jobs.due_at - kinetis_group_timed() - kinetis_now()
+from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
+where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name and group_state + 0 = 1
+limit 1

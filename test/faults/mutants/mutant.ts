@@ -82,6 +82,11 @@ export function statementsIn(
   });
 }
 
+/** Makes a patch for a fragment that several SQL statements include. */
+export function inSqlPart(statement: string, find: string, replace: string): SourcePatch {
+  return { file: 'lib/backends/sql/parts.sql', statement, find, replace };
+}
+
 /** Applies a patch. Throws unless the text occurs exactly once, which means that the mutant needs updating. */
 export function patched(source: string, { file, statement, find, replace }: SourcePatch): string {
   if (statement !== undefined) {

@@ -1,4 +1,4 @@
-import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
+import { inSqlPart, type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
 
 const inJobs = statementsIn('mysql/jobs');
 const inFailedJobs = statementsIn('mysql/failed-jobs');
@@ -64,8 +64,8 @@ export const mysqlMutants: SourceMutants = {
   },
   'mariadb reclaims without counting the attempt': {
     patches: [
-      inJobs(
-        'promote',
+      inSqlPart(
+        'makeJobReady',
         'case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end',
         'attempts',
       ),
@@ -98,7 +98,7 @@ export const mysqlMutants: SourceMutants = {
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'mariadb counts the transitions of a retried job from the start': {
-    patches: [inFailedJobs('retryFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
+    patches: [inSqlPart('requeueFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
 };

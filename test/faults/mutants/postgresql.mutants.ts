@@ -1,4 +1,4 @@
-import { type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
+import { inSqlPart, type SourceMutants, type SourcePatch, statementsIn } from './mutant.js';
 
 const inJobs = statementsIn('postgresql/jobs');
 const inNext = statementsIn('postgresql/jobs-next');
@@ -114,8 +114,8 @@ export const postgresqlMutants: SourceMutants = {
   },
   'postgresql reclaims without counting the attempt': {
     patches: [
-      inJobs(
-        'promote',
+      inSqlPart(
+        'makeJobReady',
         'case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end',
         'attempts',
       ),
@@ -142,14 +142,7 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'postgresql counts the transitions of a retried job from the start': {
-    patches: [
-      {
-        file: 'lib/backends/sql/parts.sql',
-        statement: 'requeueFailed',
-        find: 'kinetis_next_serial(), 0, 0, 0',
-        replace: '0, 0, 0, 0',
-      },
-    ],
+    patches: [inSqlPart('requeueFailed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
   'postgresql keeps the row of a job that it gives up on': {

@@ -10,28 +10,19 @@ select queue from found where queue is not null;
 
 -- name: findFailed
 -- Returns the failed jobs that have these ids.
-select
-  seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, cause, error, message,
-  stack, failed_at, @include failedBody as body
-from kinetis_queue_failed_jobs
+select @include failedColumns from kinetis_queue_failed_jobs
 where kinetis_is_given(id);
 
 -- name: listFailed
 -- Returns a page of failed jobs, newest first unless it is reversed.
-select
-  seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, cause, error, message,
-  stack, failed_at, @include failedBody as body
-from kinetis_queue_failed_jobs
+select @include failedColumns from kinetis_queue_failed_jobs
 where /*if of queue: queue = :queue and */ seq < :seq
 order by /*if reversed: seq, */ seq desc
 limit kinetis_limit() /*if sliced: offset :offset */;
 
 -- name: newestFailed
 -- Returns a page of a queue's failed jobs, newest first. It never reads those of other queues, as `failedEnds` explains.
-select
-  seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, cause, error, message,
-  stack, failed_at, @include failedBody as body
-from kinetis_queue_failed_jobs /*if mysql: force index (kinetis_queue_failed_jobs_queue) */
+select @include failedColumns from kinetis_queue_failed_jobs /*if mysql: force index (kinetis_queue_failed_jobs_queue) */
 where /*if postgresql: queue >= :queue and (queue, seq) < (:queue, :seq) */ /*if sqlite mysql: queue = :queue and seq < :seq */
 order by /*if postgresql: queue desc, */ seq desc
 limit kinetis_limit();

@@ -129,34 +129,26 @@ select count(*) as jobs from kinetis_queue_jobs ready where ready.queue = :queue
 -- name: findJob
 -- Returns the rows of one job, also of a grouped one. It needs no column of version 3.
 -- SQLite would scan the table if it was nearly empty at the last `analyze`.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
-  seq, due_at, state, token, kinetis_now() as now
+select @include listedColumns, jobs.body, seq, due_at, state, token, kinetis_now() as now
 from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
 where id = :id and queue = :queue;
 
 -- name: findJobs
 -- Like `findJob`, for a list of ids. `is true` keeps the planner from reading the whole queue by another index.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
-  seq, due_at, state, token, kinetis_now() as now
+select @include listedColumns, jobs.body, seq, due_at, state, token, kinetis_now() as now
 from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */ /*if mysql: force index (kinetis_queue_jobs_id) */
 where kinetis_is_given(id) and (queue = :queue) is true;
 
 -- name: findByKeys
 -- Like `findJob`, for the jobs that hold unique keys.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
-  seq, due_at, state, token, kinetis_now() as now
+select @include listedColumns, jobs.body, seq, due_at, state, token, kinetis_now() as now
 from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_unique */ /*if mysql: force index (kinetis_queue_jobs_unique) */
 where queue = :queue and kinetis_is_given(unique_key);
 
 -- name: browseReady
 -- Returns a page of a queue's ready jobs, oldest first. A job that is due counts as ready.
 -- The index has the jobs of one rank in order, so only a page of the usual rank is read.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  seq, due_at, 0 as state
+select @include listedColumns, body, seq, due_at, 0 as state
 from kinetis_queue_jobs
 where seq /*if sqlite: in */ /*if postgresql: = any (array */ (
   select seq from (
@@ -182,9 +174,7 @@ order by seq;
 -- name: browseWaiting
 -- Returns a page of a queue's delayed or reserved jobs that are not due yet, oldest first.
 -- state: 1 (delayed) or 2 (reserved). `+ 0` keeps the planner from walking the rows of all queues.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  seq, due_at, state
+select @include listedColumns, body, seq, due_at, state
 from kinetis_queue_jobs
 where seq in (
   select seq from kinetis_queue_jobs
@@ -199,9 +189,7 @@ order by seq;
 -- name: newestReady
 -- Returns a page of a queue's ready jobs, newest first, also of grouped ones. It needs no column of version 3.
 -- Only a page of the usual rank is read. No index has the other jobs in this order, so they cost as much as a count.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
+select @include listedColumns, body, jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
 from (
   select seq from (
     select seq from (
@@ -233,9 +221,7 @@ order by page.seq desc;
 
 -- name: newestWaiting
 -- Like `newestReady`, for the jobs that are not due yet. state: 1 (delayed) or 2 (reserved).
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
+select @include listedColumns, body, jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
 from (
   select seq from (
     select seq from kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_due) */
@@ -257,9 +243,7 @@ order by page.seq desc;
 -- Returns the same slice of several lists of a queue without grouped jobs. reach: the offset plus the limit.
 -- ready, low, delayed, reserved: 1 if that list is wanted. `list` in the result numbers them in this order.
 -- `seq + 0` keeps the planner from scanning the whole table by its primary key.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  due_at, state, list, kinetis_now() as now
+select @include listedColumns, body, due_at, state, list, kinetis_now() as now
 from (
   select seq, 0 as list, place from (
     select seq, 0 as place from (

@@ -31,9 +31,7 @@ from
 -- name: browseReady
 -- Returns a page of a queue's ready jobs, oldest first. A job that is due counts as ready.
 -- The index has the jobs of one rank in order, so only a page of the usual rank is read.
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, `rank`, unique_key, body,
-  jobs.seq, due_at, 0 as state
+select @include listedColumns, body, jobs.seq, due_at, 0 as state
 from (
   select seq from (
     select seq from kinetis_queue_jobs force index (kinetis_queue_jobs_ready)
@@ -56,9 +54,7 @@ order by jobs.seq;
 -- name: browseWaiting
 -- Returns a page of a queue's delayed or reserved jobs that are not due yet, oldest first.
 -- state: 1 (delayed) or 2 (reserved).
-select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, `rank`, unique_key, body,
-  jobs.seq, due_at, state
+select @include listedColumns, body, jobs.seq, due_at, state
 from (
   select seq from kinetis_queue_jobs force index (kinetis_queue_jobs_due)
   where queue = :queue and state = :state and due_at > kinetis_now() and seq > :seq

@@ -34,9 +34,7 @@ where seq = any (array(
 select jobs.*, kinetis_now() as now
 from unnest((select :texts::text[])) as given (wanted)
 cross join lateral (
-  select
-    id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-    seq, due_at, state, token
+  select @include listedColumns, body, seq, due_at, state, token
   from kinetis_queue_jobs where queue = :queue and unique_key = given.wanted
   offset 0
 ) as jobs;

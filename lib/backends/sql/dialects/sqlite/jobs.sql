@@ -1,8 +1,6 @@
 -- name: insertUniform
 -- Stores jobs that differ only in id and body, and have no unique key or group. The pair of values is repeated for each.
-insert into kinetis_queue_jobs (
-  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, stored_at, body
-)
+insert into kinetis_queue_jobs (@include newJobColumns, stored_at, body)
 select
   column1, :queue, :state, kinetis_now() + :delayMs, :rank, :v, :serial, :attempts, :deferrals, :graceRounds,
   :leaseSeconds, :priority, kinetis_now(), column2
@@ -11,10 +9,7 @@ from (values (:id, :body));
 -- name: insertList
 -- Stores jobs in order, and skips a job whose unique key is held in its queue. As one statement, it needs no savepoint in
 -- the application's transaction. given: for each job, a JSON list of the values of `insert`, in their order, and runAt.
-insert into kinetis_queue_jobs (
-  id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
-  stored_at, body /*if grouped: , group_name, group_state */
-)
+insert into kinetis_queue_jobs (@include newJobColumns, unique_key, stored_at, body /*if grouped: , group_name, group_state */)
 select
   value ->> 0, value ->> 1, value ->> 2, coalesce(kinetis_run_at(value ->> 16), kinetis_now() + (value ->> 3)),
   value ->> 4, value ->> 5, value ->> 6, value ->> 7,
@@ -119,10 +114,7 @@ where seq = :seq and token = :token;
 -- name: fail
 -- Copies a job to the failed jobs, if its lease still holds. A job whose id is already there gets a
 -- new id. Only rows that another program wrote can share an id.
-insert into kinetis_queue_failed_jobs (
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
-  message, stack, failed_at
-)
+@include insertFailed
 select
   iif(
     id <> '' and not exists (select 1 from kinetis_queue_failed_jobs failed where failed.id = kinetis_queue_jobs.id),

@@ -21,6 +21,12 @@ limit /*if sqlite: + */ :limit;
 -- Deletes the arrivals whose groups were woken.
 delete from kinetis_queue_group_arrivals where kinetis_seq_is_given();
 
+-- name: lock
+-- Locks the queue's own row, and creates it if it is missing. Only the holder of this lock changes the queue's groups.
+-- On SQLite, the transaction already has the only write lock.
+insert into kinetis_queue_groups (group_name, queue, due_at, turn) values ('', :queue, 0, 0)
+/*if mysql: on duplicate key update turn = turn */ /*if sqlite: on conflict do nothing */;
+
 -- name: tryLock
 -- Locks and returns the queue's own row, unless it is locked already.
 select 1 as locked from kinetis_queue_groups where group_name = '' and queue = :queue
@@ -166,6 +172,14 @@ limit kinetis_limit();
 -- name: queuesWithRows
 -- Returns the queues that have a row of their own. Every queue with groups has one.
 select queue from kinetis_queue_groups where group_name = '';
+
+-- name: wake
+-- Puts groups at the end of the line, unless they are in it already. given: a JSON list of [group, turn].
+insert into kinetis_queue_groups as existing (group_name, queue, due_at, turn)
+/*if postgresql: select value ->> 0, :queue, :now, (value ->> 1)::bigint from json_array_elements(:given::json) */
+/*if sqlite: select value ->> 0, :queue, :now, value ->> 1 from json_each(:given) where true */
+on conflict (group_name, queue) do update set due_at = excluded.due_at, turn = excluded.turn
+where existing.due_at > excluded.due_at;
 
 -- name: wakeAll
 -- Lets the next reserves look at every group of a queue again, because the reason for its wait may be gone.

@@ -22,15 +22,9 @@ from (
 
 -- name: largest
 -- Returns the groups with the most waiting jobs. total: the number of all groups that have jobs.
--- holder_retry_in_ms: how long the job that holds an ordered group is still delayed. `+ 0` keeps the planner on the id.
 select
   sizes.group_name, sizes.waiting, sizes.running, sizes.total, turns.full_at, turns.paused_until,
-  (
-    select jobs.due_at - kinetis_group_timed() - kinetis_now()
-    from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
-    where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name and group_state + 0 = 1
-    limit 1
-  ) as holder_retry_in_ms
+  (@include holderRetryInMs) as holder_retry_in_ms
 from (
   select
     group_name,
@@ -75,12 +69,7 @@ select
       limit kinetis_limit()
     ) as found
   ) as running,
-  (
-    select jobs.due_at - kinetis_group_timed() - kinetis_now()
-    from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
-    where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name and group_state + 0 = 1
-    limit 1
-  ) as holder_retry_in_ms
+  (@include holderRetryInMs) as holder_retry_in_ms
 from (select 1 as one) as always
 left join kinetis_queue_groups turns on turns.group_name = :group and kinetis_is_queue(turns.queue);
 

@@ -17,11 +17,6 @@ delete kinetis_queue_group_arrivals
 from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
 straight_join kinetis_queue_group_arrivals force index (primary) on seq = given.wanted;
 
--- name: lock
--- Locks the queue's own row, and creates it if it is missing. Only the holder of this lock changes the queue's groups.
-insert into kinetis_queue_groups (group_name, queue, due_at, turn) values ('', :queue, 0, 0)
-on duplicate key update turn = turn;
-
 -- name: wake
 -- Puts groups at the end of the line, unless they are in it already. given: a JSON list of [group, turn].
 -- The order of the assignments matters, because each sees those before it.

@@ -1,10 +1,12 @@
 -- name: list
 -- Returns the records of a group that follow a position and a name, in order.
--- The redundant ranges are explained in `nextDue`.
+-- On MySQL, a row comparison would not use the index. The redundant ranges are explained in `nextDue`.
 select name, version, value, updated_at, kinetis_now() as now, list_position
-from kinetis_queue_state_records
+from kinetis_queue_state_records /*if mysql: force index (kinetis_queue_state_records_list) */
 where
-  kind = :kind and list_group = :group and (list_position, name) > (:position, :name)
+  kind = :kind and list_group = :group
+  /*if sqlite postgresql: and (list_position, name) > (:position, :name) */
+  /*if mysql: and (list_position > :position or (list_position = :position and name > :name)) */
   /*if postgresql: and list_group between :group and :group and kind between :kind and :kind */
   and (expires_at is null or expires_at > kinetis_now())
 order by list_position /*if reversed: desc */, name /*if reversed: desc */

@@ -21,16 +21,6 @@ left join kinetis_queue_state_records as records force index (primary)
   and (expires_at is null or expires_at > kinetis_now())
 where not (version <=> cast(known as binary));
 
--- name: list
--- Returns the records of a group that follow a position and a name, in order. A row comparison would not use the index.
-select name, version, value, updated_at, kinetis_now() as now, list_position
-from kinetis_queue_state_records force index (kinetis_queue_state_records_list)
-where
-  kind = :kind and list_group = :group and (list_position > :position or (list_position = :position and name > :name))
-  and (expires_at is null or expires_at > kinetis_now())
-order by list_position /*if reversed: desc */, name /*if reversed: desc */
-limit :limit /*if sliced: offset :offset */;
-
 -- name: lock
 -- Locks rows in the order of the list, by primary key. given: a JSON list of [kind, name].
 -- Result: a row for each entry, whose version is null if the record has no row. place counts from 1.
@@ -55,19 +45,11 @@ on duplicate key update updated_at = updated_at;
 -- name: insert
 -- Creates a record, and fails if its row exists. It reads nothing and locks only the new row, so it is safe in the
 -- application's transaction. The list of values is repeated for each record.
-insert into kinetis_queue_state_records (kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value)
-values (
-  :kind, :name, :version, :now, coalesce(:dueAt, :now + :dueInMs), coalesce(:expiresAt, :now + :expiresInMs), :group,
-  :position, :value
-);
+@include insertRecord;
 
 -- name: replace
 -- Replaces records whose rows are locked. The list of values is repeated for each record.
-insert into kinetis_queue_state_records (kind, name, version, updated_at, due_at, expires_at, list_group, list_position, value)
-values (
-  :kind, :name, :version, :now, coalesce(:dueAt, :now + :dueInMs), coalesce(:expiresAt, :now + :expiresInMs), :group,
-  :position, :value
-)
+@include insertRecord
 on duplicate key update
   version = values(version), updated_at = values(updated_at), due_at = values(due_at), expires_at = values(expires_at),
   list_group = values(list_group), list_position = values(list_position), value = values(value);

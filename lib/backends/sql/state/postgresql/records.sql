@@ -116,9 +116,7 @@ with
   ), */
   /*if storing:
   stored as (
-    insert into kinetis_queue_jobs (
-      id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, stored_at, body
-    )
+    insert into kinetis_queue_jobs (@include newJobColumns, unique_key, stored_at, body)
     select
       id, queue, state, coalesce(kinetis_run_at(run_at), (select kinetis_now()) + delay_ms), rank, v, serial, attempts,
       deferrals, grace_rounds, lease_seconds, priority, unique_key, (select kinetis_now()), body
