@@ -36,7 +36,7 @@ const LAYERS = {
   'features/steps': [...FEATURE, 'features/tracking', 'features/batches'],
   'features/stored-names': [...FEATURE, 'features/outbox'],
   api: ['contract', 'jobs', 'encryption', 'state', 'queue', 'features'],
-  'backends/memory': ['contract'],
+  'backends/memory': ['contract', 'heap-js'],
   'backends/sync': ['contract'],
   [DRIVERS]: ['ioredis', 'amqplib', '@aws-sdk', 'pg', 'mysql2', 'better-sqlite3'],
   'backends/sql': ['contract', DRIVERS, '@mikro-orm/core'],

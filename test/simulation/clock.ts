@@ -3,7 +3,7 @@
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import promiseTimers from 'node:timers/promises';
-import { BinaryHeap } from '../../lib/internal/binary-heap.js';
+import { Heap } from 'heap-js';
 import { resetRandom } from '../../lib/internal/random.js';
 import { fakePromiseTimer } from '../support/promise-timer.js';
 import { Random } from '../support/random.js';
@@ -34,8 +34,8 @@ export class Process {
 export const HOST = new Process('');
 export const clock = { now: 0, process: HOST };
 
-const entries = new BinaryHeap<{ at: number; order: number; timer: Timer }>((a, b) =>
-  a.at === b.at ? a.order < b.order : a.at < b.at,
+const entries = new Heap<{ at: number; order: number; timer: Timer }>(
+  (a, b) => a.at - b.at || a.order - b.order,
 );
 let order = 0;
 let random = new Random(0);
@@ -114,7 +114,7 @@ export function replaceTimeAndRandomness() {
 
 /** Fires timers until `main` has ended. Returns false if it never does. */
 export async function inVirtualTime(seed: number, main: () => Promise<void>) {
-  entries.drain();
+  entries.clear();
   Object.assign(clock, { now: 0, process: HOST });
   const seeds = (random = new Random(seed));
   resetRandom();

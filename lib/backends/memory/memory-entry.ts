@@ -1,5 +1,5 @@
+import { Heap } from 'heap-js';
 import type { HeaderChanges, JobHeader } from '../../contract/index.js';
-import { BinaryHeap } from '../../internal/binary-heap.js';
 
 /** A job of the memory backend. `seq` orders jobs of equal rank, and is kept when the job is released. */
 export interface MemoryEntry {
@@ -37,20 +37,13 @@ export function changeHeader(entry: MemoryEntry, changes: HeaderChanges): void {
   if (entry.header !== null) entry.header = { ...entry.header, ...changes, serial: entry.serial };
 }
 
-function before(a: MemoryEntry, b: MemoryEntry): boolean {
-  const rankA = rankOf(a);
-  const rankB = rankOf(b);
-  return rankA === rankB ? a.seq < b.seq : rankA > rankB;
+function compare(a: MemoryEntry, b: MemoryEntry): number {
+  return rankOf(b) - rankOf(a) || a.seq - b.seq;
 }
 
 /** Holds jobs in some order. */
-interface Line {
-  readonly size: number;
+interface Line extends Pick<Heap<MemoryEntry>, 'length' | 'peek' | 'pop' | 'toArray' | 'clear'> {
   push(entry: MemoryEntry): void;
-  peek(): MemoryEntry | undefined;
-  pop(): MemoryEntry | undefined;
-  values(): readonly MemoryEntry[];
-  drain(): readonly MemoryEntry[];
 }
 
 /**
@@ -61,15 +54,15 @@ class RankedLine implements Line {
   /** The list is two stacks: its first jobs in reverse, and those added since. */
   #front: MemoryEntry[] = [];
   #back: MemoryEntry[] = [];
-  readonly #overtaking = new BinaryHeap(before);
+  readonly #overtaking = new Heap(compare);
 
-  get size(): number {
-    return this.#front.length + this.#back.length + this.#overtaking.size;
+  get length(): number {
+    return this.#front.length + this.#back.length + this.#overtaking.length;
   }
 
   push(entry: MemoryEntry): void {
     const last = this.#back.at(-1) ?? this.#front[0];
-    if (last !== undefined && before(entry, last)) this.#overtaking.push(entry);
+    if (last !== undefined && compare(entry, last) < 0) this.#overtaking.push(entry);
     else this.#back.push(entry);
   }
 
@@ -77,23 +70,21 @@ class RankedLine implements Line {
     if (this.#front.length === 0) this.#front = this.#back.splice(0).toReversed();
     const first = this.#front.at(-1);
     const other = this.#overtaking.peek();
-    return other !== undefined && (first === undefined || before(other, first)) ? other : first;
+    return other !== undefined && (first === undefined || compare(other, first) < 0) ? other : first;
   }
 
   pop(): MemoryEntry | undefined {
     return this.peek() === this.#front.at(-1) ? this.#front.pop() : this.#overtaking.pop();
   }
 
-  values(): readonly MemoryEntry[] {
-    return [...this.#front.toReversed(), ...this.#back, ...this.#overtaking.values()];
+  toArray(): MemoryEntry[] {
+    return [...this.#front.toReversed(), ...this.#back, ...this.#overtaking.toArray()];
   }
 
-  drain(): readonly MemoryEntry[] {
-    const all = this.values();
+  clear(): void {
     this.#front = [];
     this.#back = [];
-    this.#overtaking.drain();
-    return all;
+    this.#overtaking.clear();
   }
 }
 
@@ -107,7 +98,7 @@ class WaitingJobs {
   }
 
   get size(): number {
-    return this.#line.size - (this.#removed?.size ?? 0);
+    return this.#line.length - (this.#removed?.size ?? 0);
   }
 
   push(entry: MemoryEntry): void {
@@ -126,15 +117,17 @@ class WaitingJobs {
 
   /** In no particular order. */
   values(): readonly MemoryEntry[] {
-    return this.#line.values().filter((entry) => this.#removed?.has(entry) !== true);
+    return this.#line.toArray().filter((entry) => this.#removed?.has(entry) !== true);
   }
 
   /** The entry must be here. It must not be pushed again, and its place in the order must not change. */
   remove(entry: MemoryEntry): void {
     const removed = (this.#removed ??= new Set()).add(entry);
     if (removed.size <= this.size) return;
+    const kept = this.values();
     this.#removed = null;
-    for (const other of this.#line.drain()) if (!removed.has(other)) this.#line.push(other);
+    this.#line.clear();
+    for (const other of kept) this.#line.push(other);
   }
 
   #skipRemoved(): void {
@@ -150,6 +143,6 @@ export class ReadyJobs extends WaitingJobs {
 
 export class DelayedJobs extends WaitingJobs {
   constructor() {
-    super(new BinaryHeap<MemoryEntry>((a, b) => a.dueAt < b.dueAt));
+    super(new Heap<MemoryEntry>((a, b) => a.dueAt - b.dueAt));
   }
 }

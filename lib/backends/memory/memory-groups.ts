@@ -1,3 +1,4 @@
+import { Heap } from 'heap-js';
 import {
   activePause,
   afterRefund,
@@ -16,7 +17,6 @@ import {
   type Rate,
   roomOf,
 } from '../../contract/index.js';
-import { BinaryHeap } from '../../internal/binary-heap.js';
 import { type MemoryEntry, ReadyJobs } from './memory-entry.js';
 
 /** The concurrency, the rate and the timed pause of a queue or of a group. */
@@ -133,8 +133,8 @@ export class MemoryGroups {
   #settings: LimitSettings['perGroup'];
   readonly #plain = new Group(undefined, new Limit());
   readonly #groups = new Map<string, Group>();
-  readonly #line = new BinaryHeap<Group>((a, b) => (a.turn ?? 0) < (b.turn ?? 0));
-  readonly #timers = new BinaryHeap<{ at: number; group: Group }>((a, b) => a.at < b.at);
+  readonly #line = new Heap<Group>((a, b) => (a.turn ?? 0) - (b.turn ?? 0));
+  readonly #timers = new Heap<{ at: number; group: Group }>((a, b) => a.at - b.at);
   #turns = 0;
 
   constructor(settings: LimitSettings['perGroup']) {
