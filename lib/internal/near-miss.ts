@@ -3,7 +3,7 @@ export function nearMiss(word: string, known: Iterable<string>): string | null {
   let best: string | null = null;
   let least = 3;
   for (const candidate of known) {
-    const distance = editDistance(word, candidate);
+    const distance = editDistance(word, candidate, least);
     if (distance > 0 && distance < least && distance < candidate.length / 2) {
       best = candidate;
       least = distance;
@@ -18,23 +18,13 @@ export function didYouMean(word: string, known: Iterable<string>, prefix = ''): 
   return meant === null ? '' : ` Did you mean ${prefix}${meant}?`;
 }
 
-function editDistance(a: string, b: string): number {
-  let beforePrevious: number[] = [];
-  let previous = Array.from({ length: b.length + 1 }, (_, index) => index);
-  for (let i = 1; i <= a.length; i += 1) {
-    const row = [i];
-    for (let j = 1; j <= b.length; j += 1) {
-      const changed = (previous[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1);
-      const swapped =
-        i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1]
-          ? (beforePrevious[j - 2] ?? 0) + 1
-          : Infinity;
-      row.push(Math.min(changed, swapped, (previous[j] ?? 0) + 1, (row[j - 1] ?? 0) + 1));
-    }
-    beforePrevious = previous;
-    previous = row;
-  }
-  return previous[b.length] ?? 0;
+/** Counts the letters that are wrong, missing, added or swapped, and stops counting at `most`. */
+function editDistance(a: string, b: string, most: number): number {
+  if (a === b || most === 0) return 0;
+  if (a[0] === b[0]) return editDistance(a.slice(1), b.slice(1), most);
+  const after = (inA: number, inB: number): number => 1 + editDistance(a.slice(inA), b.slice(inB), most - 1);
+  const isSwapped = a[0] === b[1] && a[1] === b[0];
+  return Math.min(after(1, 1), after(1, 0), after(0, 1), isSwapped ? after(2, 2) : most);
 }
 
 /** Finds a misspelled name, or one that has the wrong case or a word too few or too many, as `lease` or `keyPrefix`. */
