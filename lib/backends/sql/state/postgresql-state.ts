@@ -1,4 +1,3 @@
-import type { StateRecord } from '../../../contract/index.js';
 import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import { all, first, listsOf, run, type Statement, type Values } from '../dialects/statement.js';
 import { withoutLongWaits } from '../executor/pg.driver.js';
@@ -7,9 +6,8 @@ import { SEPARATOR } from '../job-row.js';
 import {
   type Attempt,
   columnsOf,
-  type GroupEnd,
   type Query,
-  StateDialect,
+  SingleStatementState,
   type StateStatements,
   type WriteColumns,
   type WriteTimes,
@@ -37,7 +35,7 @@ export function recordValues(
 }
 
 /** Each operation is one statement, which takes a batch as one array per column. */
-export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>> {
+export class PostgresqlState extends SingleStatementState<StateStatements<'postgresql'>> {
   declare readonly queue: PostgresqlDialect;
 
   override read(
@@ -63,20 +61,6 @@ export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>>
 
   async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {
     return Number((await first(session, this.sql.insert, listsOf(writes)))?.['now']);
-  }
-
-  async postpone(
-    session: SqlSession,
-    kind: string,
-    records: readonly StateRecord[],
-    inMs: number,
-  ): Promise<void> {
-    const given = JSON.stringify(records.map(({ name, version }) => [name, version]));
-    await run(session, this.sql.postpone, { kind, given, inMs });
-  }
-
-  trim(session: SqlSession, end: GroupEnd): Promise<number> {
-    return run(session, this.sql.trim, end);
   }
 
   removeExpired(session: SqlSession, limit: number): Promise<number> {

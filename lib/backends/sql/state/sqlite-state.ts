@@ -1,17 +1,15 @@
-import type { StateRecord } from '../../../contract/index.js';
 import { first, run, type Statement } from '../dialects/statement.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import {
   type Attempt,
-  type GroupEnd,
-  StateDialect,
+  SingleStatementState,
   type StateStatements,
   type WriteColumns,
   type WriteTimes,
 } from './state-dialect.js';
 
 /** SQLite runs in this process, so a batch is a loop of small statements in one transaction. */
-export class SqliteState extends StateDialect<StateStatements<'sqlite'>> {
+export class SqliteState extends SingleStatementState<StateStatements<'sqlite'>> {
   write({ session }: Attempt, writes: readonly WriteColumns[]): Promise<WriteTimes> {
     return session.atomically(async () => {
       const now = await this.now(session);
@@ -30,20 +28,6 @@ export class SqliteState extends StateDialect<StateStatements<'sqlite'>> {
     const now = await this.now(session);
     await run(session, this.sql.insert, { now, given: JSON.stringify(writes) });
     return now;
-  }
-
-  async postpone(
-    session: SqlSession,
-    kind: string,
-    records: readonly StateRecord[],
-    inMs: number,
-  ): Promise<void> {
-    const given = JSON.stringify(records.map(({ name, version }) => [name, version]));
-    await run(session, this.sql.postpone, { kind, given, inMs });
-  }
-
-  trim(session: SqlSession, end: GroupEnd): Promise<number> {
-    return run(session, this.sql.trim, end);
   }
 
   /** A delete takes the write lock even if it matches no row. */

@@ -1,6 +1,6 @@
 import type { StateCheck, StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, type NamedStatements, type Statement } from '../dialects/statement.js';
+import { all, first, type NamedStatements, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, encodeStoredBody, SEPARATOR } from '../job-row.js';
 import type { STATE_STATEMENTS } from './statements.generated.js';
@@ -121,6 +121,20 @@ export abstract class StateDialect<Name extends string = never> {
   async nextDue(session: SqlSession, kind: string): Promise<{ now: number; nextDueAt: number | null }> {
     const { now, due_at: dueAt = null } = (await first(session, this.sql.nextDue, { kind })) ?? {};
     return { now: Number(now), nextDueAt: dueAt === null ? null : Number(dueAt) };
+  }
+}
+
+/** For the databases that can choose rows and change them in one statement, which MySQL cannot. */
+export abstract class SingleStatementState<Name extends string> extends StateDialect<
+  Name | 'postpone' | 'trim'
+> {
+  async postpone(session: SqlSession, kind: string, records: readonly StateRecord[], inMs: number) {
+    const given = JSON.stringify(records.map(({ name, version }) => [name, version]));
+    await run(session, this.sql.postpone, { kind, given, inMs });
+  }
+
+  trim(session: SqlSession, end: GroupEnd): Promise<number> {
+    return run(session, this.sql.trim, end);
   }
 }
 
