@@ -6,9 +6,10 @@ import {
 } from '../../contract/index.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { EveryNth } from '../../internal/every-nth.js';
+import type { PrunedJobs } from './dialects/sql-dialect.js';
 import { queuesOf } from './job-row.js';
 import { StatementFailed } from './server-errors.js';
-import type { SqlClient, Work } from './sql-client.js';
+import type { SqlClient } from './sql-client.js';
 
 /** The most failed jobs that one statement moves or deletes. SQLite has one writer, and its statements block this process. */
 export const FAILED_BATCH_SIZE = 100;
@@ -126,9 +127,8 @@ export class FailedJobsPruner {
     const [ends] = await this.#client.read('failedEnds', { queue });
     const oldestMs = Number(ends?.['oldest_ms']);
     if (failures > 0) await this.#sweep(queue, oldestMs);
-    const old = { queue, maxAgeMs: Math.ceil(maxAgeSeconds * 1_000), limit: FAILED_BATCH_SIZE };
-    if (maxCount > 0 && oldestMs > old.maxAgeMs)
-      await this.#deleteAll(queue, (session, dialect) => dialect.pruneOlder(session, old));
+    const maxAgeMs = Math.ceil(maxAgeSeconds * 1_000);
+    if (maxCount > 0 && oldestMs > maxAgeMs) await this.#deleteAll({ queue, maxAgeMs });
     const lastSeq = Number(ends?.['last_seq']);
     const mayExceed = lastSeq - Number(ends?.['first_seq']) >= maxCount;
     if (!mayExceed) this.#takeUncounted(queue);
@@ -158,20 +158,15 @@ export class FailedJobsPruner {
   async #pruneExcess(queue: string, maxCount: number): Promise<void> {
     const [newest] = await this.#client.read('newestExcess', { queue, offset: maxCount });
     if (newest === undefined) return;
-    const batch = {
-      queue,
-      seq: Number(newest['seq']),
-      countedAt: Number(newest['now']),
-      limit: FAILED_BATCH_SIZE,
-    };
-    await this.#deleteAll(queue, (session, dialect) => dialect.pruneExcess(session, batch));
+    await this.#deleteAll({ queue, seq: Number(newest['seq']), countedAt: Number(newest['now']) });
   }
 
   /** Repeats a deletion until its batch is not full. */
-  async #deleteAll(queue: string, work: Work<number>): Promise<void> {
+  async #deleteAll(jobs: PrunedJobs): Promise<void> {
+    const batch = { ...jobs, limit: FAILED_BATCH_SIZE };
     while (!this.#closed) {
-      const deleted = await this.#client.session(work);
-      this.#warnings.deleted(queue, deleted);
+      const deleted = await this.#client.session((session, dialect) => dialect.prune(session, batch));
+      this.#warnings.deleted(jobs.queue, deleted);
       if (deleted < FAILED_BATCH_SIZE) return;
     }
   }
