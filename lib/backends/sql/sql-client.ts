@@ -40,7 +40,7 @@ export class SqlClient {
   /** What this process has tried. It shows the check of the server that the account is not meant to be a viewer's. */
   readonly usage = { pushedAt: -Infinity, hasReserved: false };
   readonly #source: DatabaseSource;
-  readonly #acquireTimeoutMs: number;
+  readonly acquireTimeoutMs: number;
   #longestLockWaitMs: number;
   #opening: Promise<SqlDatabase> | undefined;
   /** The database from the moment when it must be closed, which is before its preparation has ended. */
@@ -52,7 +52,7 @@ export class SqlClient {
 
   constructor(source: DatabaseSource, timeouts: Timeouts) {
     this.#source = source;
-    this.#acquireTimeoutMs = timeouts.acquireTimeoutMs;
+    this.acquireTimeoutMs = timeouts.acquireTimeoutMs;
     this.#longestLockWaitMs = timeouts.longestLockWaitMs ?? LONGEST_LOCK_WAIT_MS;
     this.noteLease(timeouts.leaseSeconds);
   }
@@ -204,7 +204,7 @@ export class SqlClient {
   }
 
   #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, given?: WorkOptions): Promise<T> {
-    const options = { acquireTimeoutMs: this.#acquireTimeoutMs, ...given };
+    const options = { acquireTimeoutMs: this.acquireTimeoutMs, ...given };
     const attempt = async (): Promise<T> => {
       try {
         return await executor.session(options, (session) => work(session, dialect));

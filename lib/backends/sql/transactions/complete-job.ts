@@ -12,7 +12,6 @@ import { AcquireFailed, type SqlSession } from '../executor/sql-executor.js';
 import { asSqlReceipt, decodeStoredBody, encodeStoredBody } from '../job-row.js';
 import { failedAs, translateError } from '../server-errors.js';
 import { LONGEST_LOCK_WAIT_MS, type SqlClient, type Work } from '../sql-client.js';
-import type { SqlSettings } from '../sql.options.js';
 import { joinTransaction } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
 
@@ -25,7 +24,6 @@ type Copy = Row & { readonly body: string | Uint8Array };
 /** See `CompletingBackend.markCompleted()`. */
 export async function completeInTransaction(
   client: SqlClient,
-  settings: SqlSettings,
   job: QueuedJob,
   body: string,
   given: unknown,
@@ -49,7 +47,7 @@ export async function completeInTransaction(
     return true;
   }
   try {
-    return await joinTransaction(client, settings, await adaptTransaction(given), markAll);
+    return await joinTransaction(client, await adaptTransaction(given), markAll);
   } catch (error) {
     throw explained(error);
   }

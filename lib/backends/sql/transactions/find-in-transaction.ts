@@ -8,7 +8,6 @@ import { foundJobOf, storedFailedJobOf } from '../job-row.js';
 import { lookupsBy } from '../row-lookups.js';
 import { translated } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
-import type { SqlSettings } from '../sql.options.js';
 import { inTransactionOfPush } from './join-transaction.js';
 import { readDuring } from './read-in-transaction.js';
 
@@ -16,25 +15,21 @@ import { readDuring } from './read-in-transaction.js';
 const lookupsOfCall = new WeakMap<FindOptions, Batchers<string, SqlRow | null>>();
 
 /** Finds the holders of each queue's keys, which may be uncommitted jobs. Returns null for a call without a transaction. */
-export function lookupsByKey(
-  client: SqlClient,
-  settings: SqlSettings,
-  call: FindOptions,
-): Batchers<string, SqlRow | null> | null {
+export function lookupsByKey(client: SqlClient, call: FindOptions): Batchers<string, SqlRow | null> | null {
   const { transaction, during } = call;
   if (transaction === undefined && during === undefined) return null;
   const find = (queue: string, keys: readonly string[]) =>
     transaction === undefined
-      ? readRows(client, settings, during, 'findByKeys', { queue, ...textList(keys) })
-      : findAll(client, settings, queue, keys, transaction);
+      ? readRows(client, during, 'findByKeys', { queue, ...textList(keys) })
+      : findAll(client, queue, keys, transaction);
   const create = () => new Batchers((queue) => lookupsBy('unique_key', (keys) => find(queue, keys)));
   return lookupsOfCall.getOrInsertComputed(call, create);
 }
 
 /** See `JoiningBackend.lookupsDuring()`. */
-export function lookupsById(client: SqlClient, settings: SqlSettings, during: unknown): JobLookups {
+export function lookupsById(client: SqlClient, during: unknown): JobLookups {
   const byId = (statement: CommonName, values?: Values) =>
-    lookupsBy('id', (ids) => readRows(client, settings, during, statement, { ...values, ...textList(ids) }));
+    lookupsBy('id', (ids) => readRows(client, during, statement, { ...values, ...textList(ids) }));
   const queued = new Batchers((queue) => byId('findJobs', { queue }));
   const failed = new Batcher(byId('findFailed'));
   return {
@@ -51,12 +46,11 @@ export function lookupsById(client: SqlClient, settings: SqlSettings, during: un
 
 function readRows(
   client: SqlClient,
-  settings: SqlSettings,
   during: unknown,
   statement: CommonName,
   values: Values,
 ): Promise<readonly SqlRow[]> {
-  const reading = readDuring(client, settings, during, {
+  const reading = readDuring(client, during, {
     table: statement === 'findFailed' ? 'failed_jobs' : 'jobs',
     read: (session, { sql }) => all(session, sql[statement], values),
   });
@@ -65,12 +59,11 @@ function readRows(
 
 function findAll(
   client: SqlClient,
-  settings: SqlSettings,
   queue: string,
   keys: readonly string[],
   given: unknown,
 ): Promise<readonly SqlRow[]> {
-  return inTransactionOfPush(client, settings, given, async (session, dialect, caller) => {
+  return inTransactionOfPush(client, given, async (session, dialect, caller) => {
     if (dialect instanceof MysqlDialect && caller !== undefined)
       return findOnMysql(session, dialect, caller, queue, keys);
     // An old snapshot of PostgreSQL shows a finished job next to the one that this transaction has pushed since.

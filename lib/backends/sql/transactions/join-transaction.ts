@@ -74,7 +74,7 @@ export async function storeInTransaction(
   const notify = settings.notify ? readyQueuesOf(jobs) : [];
   const lockWaitMs = Math.ceil(settings.commandTimeoutMs);
   try {
-    const stored = await joinTransaction(client, settings, transaction, (session, dialect, caller) =>
+    const stored = await joinTransaction(client, transaction, (session, dialect, caller) =>
       dialect.insert(session, jobs, caller === undefined ? { notify } : { notify, lockWaitMs, caller }),
     );
     transaction.onCommit?.(onCommit);
@@ -118,13 +118,12 @@ async function identify(transaction: AdaptedTransaction, dialect: SqlDialect): P
 /** Runs a further statement of a push in the application's transaction. */
 export async function inTransactionOfPush<T>(
   client: SqlClient,
-  settings: SqlSettings,
   given: unknown,
   work: JoinedWork<T>,
 ): Promise<T> {
   const transaction = await adaptTransaction(given);
   try {
-    return await joinTransaction(client, settings, transaction, work);
+    return await joinTransaction(client, transaction, work);
   } catch (cause) {
     throw asConflict(cause) ?? translateError(cause, 'push()');
   }
@@ -161,12 +160,11 @@ function aborted(message: string, options: ErrorOptions): ServerRefused {
  */
 export function joinTransaction<T>(
   client: SqlClient,
-  settings: SqlSettings,
   transaction: AdaptedTransaction,
   work: JoinedWork<T>,
 ): Promise<T> {
   // Concurrent pushes in one transaction are stored in the order of their calls.
-  const run = (): Promise<T> => runJoined(client, settings, transaction, work);
+  const run = (): Promise<T> => runJoined(client, transaction, work);
   const result = lastWork.get(transaction.connection)?.then(run, run) ?? run();
   lastWork.set(transaction.connection, result);
   return result;
@@ -174,7 +172,6 @@ export function joinTransaction<T>(
 
 async function runJoined<T>(
   client: SqlClient,
-  { tables, acquireTimeoutMs }: SqlSettings,
   transaction: AdaptedTransaction,
   work: JoinedWork<T>,
 ): Promise<T> {
@@ -188,11 +185,11 @@ async function runJoined<T>(
     const location = isOwnOrm ? locations.get(dialect) : await locate(client, dialect, checked.id, true);
     if (location === null) throw otherDatabase();
     hasJoined.add(dialect);
-    const qualified = qualifierOf(tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
+    const qualified = qualifierOf(dialect.tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
     const result = await work(sessionOf(checked.statements, qualified), dialect, {
       id: transaction.id ?? {},
       outside: (read) =>
-        client.session(read, { acquireTimeoutMs: Math.min(acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
+        client.session(read, { acquireTimeoutMs: Math.min(client.acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
       asciiOnly: dialect.asciiOnly || checked.asciiOnly === true,
       isSerializable: checked.isSerializable === true,
       canRead: async (table) =>

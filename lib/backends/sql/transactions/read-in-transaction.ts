@@ -3,7 +3,6 @@
 import type { ReadTable } from '../dialects/sql-dialect.js';
 import { AcquireFailed } from '../executor/sql-executor.js';
 import type { SqlClient, Work } from '../sql-client.js';
-import type { SqlSettings } from '../sql.options.js';
 import { asConflict, joinTransaction, onSecondConnection } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
 import { isOwnTransaction } from './own-transaction.js';
@@ -14,20 +13,14 @@ interface Read<T> {
 }
 
 /** Reads the latest rows of a table, inside the transaction or else on a connection of the queue. */
-export async function readDuring<T>(
-  client: SqlClient,
-  settings: SqlSettings,
-  given: unknown,
-  request: Read<T>,
-): Promise<T> {
-  const inside = await readInside(client, settings, given, request);
+export async function readDuring<T>(client: SqlClient, given: unknown, request: Read<T>): Promise<T> {
+  const inside = await readInside(client, given, request);
   return inside === null ? onSecondConnection(client.session(request.read)) : inside.result;
 }
 
 /** Returns null if the transaction cannot read the latest rows. It also sees the rows that it has written. */
 export async function readInside<T>(
   client: SqlClient,
-  settings: SqlSettings,
   given: unknown,
   { table, read }: Read<T>,
 ): Promise<{ readonly result: T } | null> {
@@ -36,7 +29,7 @@ export async function readInside<T>(
   const transaction = await adaptTransaction(given);
   let isReading = false;
   try {
-    return await joinTransaction(client, settings, transaction, async (session, _, caller) => {
+    return await joinTransaction(client, transaction, async (session, _, caller) => {
       isReading = caller === undefined || (await caller.canRead(table));
       return isReading ? { result: await read(session, dialect) } : null;
     });
