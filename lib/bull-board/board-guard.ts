@@ -1,7 +1,9 @@
 import { Logger } from '@nestjs/common';
 import {
   InvalidQueueArgumentException,
+  type JobPage,
   MAX_FAILED_SCAN,
+  type PageQuery,
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
@@ -94,10 +96,7 @@ export class BoardGuard {
 export async function readRange<Entry>(
   start: number,
   until: number,
-  list: (query: {
-    limit: number;
-    cursor?: string;
-  }) => Promise<{ readonly jobs: readonly Entry[]; readonly cursor: string | null }>,
+  list: (query: PageQuery) => Promise<JobPage<Entry>>,
 ): Promise<Entry[]> {
   const found: Entry[] = [];
   let from: { cursor?: string } = {};

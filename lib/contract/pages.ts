@@ -1,5 +1,11 @@
 import { InvalidQueueArgumentException } from './exceptions.js';
 
+/** Asks for a page of a list. The first page has no cursor. */
+export type PageQuery = { readonly limit: number; readonly cursor?: string };
+
+/** A page of a list of jobs. The last page has no cursor. */
+export type JobPage<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
+
 /** Returns the position in a numeric cursor, or `start` for the first page. */
 export function placeOfCursor(cursor: string | undefined, start: number): number {
   if (cursor === undefined) return start;
@@ -36,7 +42,7 @@ export function pageOf<Entry, Job>(
   limit: number,
   jobOf: (entry: Entry) => Job,
   placeOf: (entry: Entry) => unknown,
-): { readonly jobs: readonly Job[]; readonly cursor: string | null } {
+): JobPage<Job> {
   const page = entries.slice(0, limit);
   const last = page.at(-1);
   return {

@@ -3,8 +3,10 @@ import {
   type BrowsingBackend,
   type FailedJobsBackend,
   invalidCursor,
+  type JobPage,
   type JobState,
   MAX_FAILED_SCAN,
+  type PageQuery,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
@@ -25,10 +27,7 @@ export interface Scanned {
 }
 
 /** Reads one page of a list. */
-export type Source<Item extends Scanned> = (page: {
-  readonly limit: number;
-  readonly cursor?: string;
-}) => Promise<{ readonly jobs: readonly Item[]; readonly cursor: string | null }>;
+export type Source<Item> = (page: PageQuery) => Promise<JobPage<Item>>;
 
 export function queuedSource(backend: BrowsingBackend, queue: string, state: JobState): Source<StoredJob> {
   return (page) => backend.listJobs({ queue, state, ...page });
