@@ -33,15 +33,9 @@ const REPLACES: Partial<Record<MemberState, readonly MemberState[]>> = {
   [succeeded]: [absent, released, retried, queued, failed, cancelled],
 };
 
-export interface Counts {
-  readonly pending: number;
-  readonly succeeded: number;
-  readonly failed: number;
-  readonly cancelled: number;
-  readonly skipped: number;
-}
-
 export const COUNTS = ['pending', 'succeeded', 'failed', 'cancelled', 'skipped'] as const;
+
+export type Counts = Readonly<Record<(typeof COUNTS)[number], number>>;
 
 /** Returns the states behind one count of a batch's status. The pending members of a cancelled batch count as cancelled. */
 export function statesCountedAs(count: keyof Counts, isCancelled: boolean): MemberState[] {

@@ -20,9 +20,11 @@ const FULL_LENGTH = 500;
 const OVERLAP = 50;
 const MAX_TRIES = 3;
 
-interface Fetch {
+export interface Fetch {
+  /** Polled in this order. */
   readonly queues: readonly string[];
   readonly limit: number;
+  /** See `ClaimingOptions`. */
   readonly isRepeated?: boolean | undefined;
 }
 
