@@ -92,6 +92,11 @@ async function* select(
   context: CommandContext,
 ): AsyncGenerator<Selected> {
   const { terminal } = context;
+  const reporting = (note: string, queues: string | undefined) => (): void => {
+    terminal.note(note);
+    terminal.addUnsearched([ONLY_TRACKED]);
+    explainEmpty(context, 'jobs', { queues });
+  };
   for (const id of ids) {
     const admin = new QueueAdmin(from);
     const query = { id, queue: named };
@@ -105,25 +110,15 @@ async function* select(
       cancel: () => admin.cancel(id, { queue: named }),
       reschedule: (time) => admin.reschedule(id, time, { queue: named }),
     };
-    const reportUnknown = (): void => {
-      terminal.note(`${id}: no such job. For a short id or a BullMQ id, use \`job search --text\`.`);
-      terminal.addUnsearched([ONLY_TRACKED]);
-      explainEmpty(context, 'jobs', { queues: named });
-    };
-    yield { label: id, query, job, reportUnknown };
+    const note = `${id}: no such job. For a short id or a BullMQ id, use \`job search --text\`.`;
+    yield { label: id, query, job, reportUnknown: reporting(note, named) };
   }
   const queue = named ?? 'default';
   for (const [index, key] of keys.entries()) {
     const job = await from.find(key, { queue });
     const label = job?.id ?? `--key${keys.length > 1 ? ` number ${index + 1}` : ''}`;
-    const reportUnknown = (): void => {
-      terminal.note(
-        `${label}: no job of the queue "${queue}" has this key. For another queue, pass --queue.`,
-      );
-      terminal.addUnsearched([ONLY_TRACKED]);
-      explainEmpty(context, 'jobs', { queues: queue });
-    };
-    yield { label, query: { key, queue }, job, reportUnknown };
+    const note = `${label}: no job of the queue "${queue}" has this key. For another queue, pass --queue.`;
+    yield { label, query: { key, queue }, job, reportUnknown: reporting(note, queue) };
   }
 }
 
