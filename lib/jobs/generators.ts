@@ -1,6 +1,7 @@
 // Calling a generator function does not run its body, so a job would succeed without its work.
 import { types } from 'node:util';
 import { JobDeclarationException } from '../contract/index.js';
+import { orUndefined } from '../internal/or-undefined.js';
 
 /**
  * Recognizes a generator function, and what it returns. A wrapper hides the function, so only the result shows it. That is a
@@ -8,12 +9,8 @@ import { JobDeclarationException } from '../contract/index.js';
  */
 export function isGenerator(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return types.isGeneratorFunction(value);
-  try {
-    return 'throw' in value && typeof Reflect.get(value, 'next') === 'function';
-  } catch {
-    // A Proxy may throw for a property that it does not know.
-    return false;
-  }
+  // A Proxy may throw for a property that it does not know.
+  return orUndefined(() => 'throw' in value && typeof Reflect.get(value, 'next') === 'function') === true;
 }
 
 /** `title` names the function, such as "The handler of job SendMail". */

@@ -1,4 +1,5 @@
 // An Observable does its work only for a subscriber, so a job that merely returned one would succeed without its work.
+import { orUndefined } from '../internal/or-undefined.js';
 import { generatorError, isGenerator } from './generators.js';
 import type { ObservableLike } from './job-definition.js';
 import { JobDelivery } from './job-delivery.js';
@@ -24,12 +25,8 @@ export interface Origin {
 /** Recognizes the Observables of any copy of RxJS. `subscribe()` alone is not enough, because a Redis client has one too. */
 export function isObservable(value: unknown): value is ObservableLike {
   if (typeof value !== 'object' || value === null) return false;
-  try {
-    return typeof Reflect.get(value, 'subscribe') === 'function' && 'lift' in value;
-  } catch {
-    // A Proxy may throw for a property that it does not know.
-    return false;
-  }
+  // A Proxy may throw for a property that it does not know.
+  return orUndefined(() => typeof Reflect.get(value, 'subscribe') === 'function' && 'lift' in value) === true;
 }
 
 /** Also recognizes the result of `users.map((user) => http.post(…))`. */

@@ -1,3 +1,4 @@
+import { orUndefined } from '../internal/or-undefined.js';
 import { OpenTransaction, type TransactionSource } from '../queue/index.js';
 
 /** The parts of MikroORM that are used here. They are the same in versions 6 and 7. */
@@ -25,22 +26,14 @@ const watched = new WeakSet<Connection>();
 export function mikroOrmTransactions(root: TransactingManager): TransactionSource {
   watch(root.getConnection());
   return () => {
-    const em = currentManagerOf(root);
+    // A custom `context` option may throw outside a request.
+    const em = orUndefined(() => root.getContext(false));
     const context = em?.getTransactionContext();
     if (em === undefined || !context) return undefined;
     // The EntityManager can be that of another instance with the same context name, such as a tenant's.
     watch(em.getConnection());
     return transactionOf(em.getConnection(), context);
   };
-}
-
-function currentManagerOf(root: TransactingManager): TransactingManager | undefined {
-  try {
-    return root.getContext(false);
-  } catch {
-    // A custom `context` option may throw outside a request.
-    return undefined;
-  }
 }
 
 function transactionOf(connection: Connection, context: object, parent?: OpenTransaction): OpenTransaction {

@@ -183,12 +183,10 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
   }
 
   #runInline(connection: string, job: NewJob): Promise<void> {
-    let runner = this.#inlineRunners.get(connection);
-    if (runner === undefined) {
+    const runner = this.#inlineRunners.getOrInsertComputed(connection, () => {
       const dependencies = this.workerDependencies({ joinsTransaction: true });
-      runner = new InlineRunner({ ...dependencies, connection, logger: this.logger });
-      this.#inlineRunners.set(connection, runner);
-    }
+      return new InlineRunner({ ...dependencies, connection, logger: this.logger });
+    });
     return runner.run(job);
   }
 }
