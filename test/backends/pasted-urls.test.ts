@@ -1,6 +1,6 @@
 // @module-tag no-server
 import { inspect } from 'node:util';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { Queue } from '../../lib/bullmq.js';
 import { readUrlFlag } from '../../lib/cli/url-flag.js';
 import { Variables } from '../../lib/module/configuration/variables.js';
@@ -78,7 +78,8 @@ it.each<[string, (url: string) => BackendFactory]>([
 ])('%s means the same with spaces and a carriage return around it', async (url, open) => {
   const locationOf = async (text: string) => {
     const backend = await open(text)(testBackendContext());
-    return (backend as LocatedBackend).describeLocation?.().finally(() => backend.close());
+    onTestFinished(() => backend.close());
+    return (backend as LocatedBackend).describeLocation?.();
   };
   expect(await locationOf(` ${url} \r`)).toEqual(await locationOf(url));
 });
