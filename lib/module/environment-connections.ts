@@ -12,7 +12,7 @@ import {
 } from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
-import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
+import { CONNECTION_OPTIONS, FEATURE_VARIABLES } from './configuration/connection-options.js';
 import {
   readDatabase,
   readWithUrl,
@@ -244,37 +244,13 @@ export function readConnection(
 
 /** Only the history limits are inherited. A store that suits one connection may be impossible for another. */
 function readFeatures(variables: Variables): FeatureOptions {
-  const {
-    stateStore,
-    outbox,
-    storedName,
-    track,
-    monitoring,
-    appVersion,
-    limits,
-    uniqueKeyExpirySeconds,
-    historyMaxAgeSeconds,
-    historyMaxCount,
-  } = CONNECTION_OPTIONS;
-  const maxAgeSeconds = readInherited(variables, historyMaxAgeSeconds);
-  const maxCount = readInherited(variables, historyMaxCount);
+  const maxAgeSeconds = readInherited(variables, CONNECTION_OPTIONS.historyMaxAgeSeconds);
+  const maxCount = readInherited(variables, CONNECTION_OPTIONS.historyMaxCount);
   const history = {
     ...(maxAgeSeconds !== undefined && { maxAgeSeconds }),
     ...(maxCount !== undefined && { maxCount }),
   };
-  return {
-    ...variables.readAll({
-      stateStore,
-      outbox,
-      storedName,
-      track,
-      monitoring,
-      appVersion,
-      limits,
-      uniqueKeyExpirySeconds,
-    }),
-    ...(Object.keys(history).length > 0 && { history }),
-  };
+  return { ...variables.readAll(FEATURE_VARIABLES), ...(Object.keys(history).length > 0 && { history }) };
 }
 
 /** A named connection inherits the keys. An empty variable is an error, because a missing secret often expands to nothing. */

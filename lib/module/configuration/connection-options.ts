@@ -133,6 +133,11 @@ export const CONNECTION_OPTIONS = {
   },
 } satisfies OptionTable;
 
+/** The variables that each set the feature option of the same name. */
+export const FEATURE_VARIABLES = Object.fromEntries(
+  Object.entries(CONNECTION_OPTIONS).filter(([name]) => name in FEATURE_OPTIONS),
+) as Pick<typeof CONNECTION_OPTIONS, keyof typeof CONNECTION_OPTIONS & keyof typeof FEATURE_OPTIONS>;
+
 function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
