@@ -144,32 +144,15 @@ export const FILTER_OPTIONS = {
   showArgs: SHOW_ARGS,
 } satisfies OptionTable;
 
-export function filterOf({
-  name,
-  group,
-  worker,
-  appVersion,
-  metadata,
-  error,
-  signature,
-  text,
-  showArgs,
-}: Settings<typeof FILTER_OPTIONS>): JobFilter {
-  const entries = metadata?.map((entry) => [
+/** `flags` also has the other flags of the command. */
+export function filterOf(flags: Settings<typeof FILTER_OPTIONS>): JobFilter {
+  const names = Object.keys(FILTER_OPTIONS) as (keyof typeof FILTER_OPTIONS)[];
+  const terms = Object.fromEntries(names.map((name) => [name, flags[name]]));
+  const entries = flags.metadata?.map((entry) => [
     entry.slice(0, entry.indexOf('=')),
     entry.slice(entry.indexOf('=') + 1),
   ]);
-  return {
-    name,
-    group,
-    worker,
-    appVersion,
-    metadata: entries && Object.fromEntries(entries),
-    error,
-    signature,
-    text,
-    showArgs,
-  };
+  return { ...terms, metadata: entries && Object.fromEntries(entries) };
 }
 
 export const REQUIRED = 'none (required)';
