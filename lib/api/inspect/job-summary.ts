@@ -233,16 +233,7 @@ export class Summarizer {
   }
 
   ofRecord(id: string, record: JobRecord, view: StatusView): JobSummary {
-    const {
-      name,
-      queue,
-      attempts,
-      group = null,
-      metadata = {},
-      args = null,
-      error = null,
-      finishedAt,
-    } = record;
+    const { name, queue, attempts, finishedAt } = record;
     const lastRun = lastRunIn(view);
     return this.#redacted({
       id,
@@ -250,10 +241,10 @@ export class Summarizer {
       queue,
       state: stateIn(view) ?? record.state,
       attempts,
-      group,
-      metadata,
-      args,
-      error,
+      group: record.group ?? null,
+      metadata: record.metadata ?? {},
+      args: record.args ?? null,
+      error: record.error ?? null,
       pushedAt: new Date(record.pushedAt),
       runAt: null,
       finishedAt: finishedAt === undefined ? null : new Date(finishedAt),
