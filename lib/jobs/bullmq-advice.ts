@@ -1,3 +1,6 @@
+import type { ObjectEntries } from 'valibot';
+import { type OptionsSchema, strictOptions } from '../internal/options.js';
+
 /** The keys of BullMQ or Bull, the advice for them, and the option that must be on offer for that advice to fit. */
 type Row = readonly [keys: readonly string[], advice: string, offered?: string];
 
@@ -69,4 +72,9 @@ const ROWS: readonly Row[] = [
 /** Says what to use instead of an option of BullMQ. */
 export function adviceFor(key: string, offered: readonly string[]): string | undefined {
   return ROWS.find(([keys, , needed]) => keys.includes(key) && (!needed || offered.includes(needed)))?.[1];
+}
+
+/** Like `strictOptions()`, with that advice. */
+export function jobOptions<const Entries extends ObjectEntries>(entries: Entries): OptionsSchema<Entries> {
+  return strictOptions(entries, { adviceFor });
 }

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
-import { type EntriesOf, finite, integer, strictOptions } from '../internal/options.js';
-import { adviceFor } from './bullmq-advice.js';
+import { type EntriesOf, finite, integer } from '../internal/options.js';
+import { jobOptions } from './bullmq-advice.js';
 import type { ChunkHandler } from './delivery-scope.js';
 import { isGenerator } from './generators.js';
 import type { JobResult, ObservableLike } from './job-definition.js';
@@ -30,13 +30,10 @@ export type ChunkResults<J> =
     )[]
   | (undefined extends JobResult<J> ? void : never);
 
-export const CHUNK_OPTIONS = strictOptions(
-  {
-    size: integer(1, 10_000),
-    waitSeconds: v.optional(finite('a number of seconds from 0 to 60', 0, 60), 1),
-  } satisfies EntriesOf<ChunkOptions>,
-  { adviceFor },
-);
+export const CHUNK_OPTIONS = jobOptions({
+  size: integer(1, 10_000),
+  waitSeconds: v.optional(finite('a number of seconds from 0 to 60', 0, 60), 1),
+} satisfies EntriesOf<ChunkOptions>);
 
 /** `ChunkOptions` with their defaults. */
 export type ChunkSettings = v.InferOutput<typeof CHUNK_OPTIONS>;

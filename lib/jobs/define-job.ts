@@ -1,11 +1,11 @@
 import * as v from 'valibot';
 import { type GroupName, JobDeclarationException } from '../contract/index.js';
-import { type EntriesOf, must, parseOptions, strictOptions } from '../internal/options.js';
+import { type EntriesOf, must, parseOptions } from '../internal/options.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
 import { planArgument } from './arguments/argument-plan.js';
 import { isSchema, schemaCodec, type StandardSchema } from './arguments/custom-codecs.js';
 import { taggedCodec } from './arguments/tagged-codec.js';
-import { adviceFor } from './bullmq-advice.js';
+import { jobOptions } from './bullmq-advice.js';
 import { constructorShape } from './constructor/constructor-shape.js';
 import {
   type AnyJobClass,
@@ -66,19 +66,16 @@ type SchemaCheck<Schema extends StandardSchema> = [OutputOf<Schema>] extends [In
 
 const FIELDS = v.union([v.boolean(), v.array(v.string())]);
 
-const OPTIONS = strictOptions(
-  {
-    ...SHARED_JOB_OPTIONS,
-    inject: INJECT,
-    steps: STEPS,
-    isolated: ISOLATED,
-    schema: v.optional(
-      must('a Standard Schema, such as one of Zod or Valibot', v.custom<StandardSchema>(isSchema)),
-    ),
-    sensitive: v.optional(must('true, false or an array of field names', FIELDS), false),
-  } satisfies EntriesOf<DefineJobOptions & { schema: unknown }>,
-  { adviceFor },
-);
+const OPTIONS = jobOptions({
+  ...SHARED_JOB_OPTIONS,
+  inject: INJECT,
+  steps: STEPS,
+  isolated: ISOLATED,
+  schema: v.optional(
+    must('a Standard Schema, such as one of Zod or Valibot', v.custom<StandardSchema>(isSchema)),
+  ),
+  sensitive: v.optional(must('true, false or an array of field names', FIELDS), false),
+} satisfies EntriesOf<DefineJobOptions & { schema: unknown }>);
 
 const DATA_CODEC = taggedCodec([]);
 

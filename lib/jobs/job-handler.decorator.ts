@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { JobDeclarationException } from '../contract/index.js';
-import { type EntriesOf, parseOptions, strictOptions } from '../internal/options.js';
-import { adviceFor } from './bullmq-advice.js';
+import { type EntriesOf, parseOptions } from '../internal/options.js';
+import { jobOptions } from './bullmq-advice.js';
 import { CHUNK_OPTIONS, type ChunkOptions, type ChunkResults } from './chunk-handler.js';
 import type { JobResult } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
@@ -23,9 +23,7 @@ export interface JobHandlerOptions {
   readonly chunk?: ChunkOptions;
 }
 
-const OPTIONS = strictOptions({ chunk: v.optional(CHUNK_OPTIONS) } satisfies EntriesOf<JobHandlerOptions>, {
-  adviceFor,
-});
+const OPTIONS = jobOptions({ chunk: v.optional(CHUNK_OPTIONS) } satisfies EntriesOf<JobHandlerOptions>);
 
 /**
  * Makes a provider's method `(job, delivery)` the handler of a job class, or of each class in a list, and registers

@@ -10,16 +10,8 @@ import {
   TRACK,
   type TrackOption,
 } from '../contract/index.js';
-import {
-  BOOLEAN,
-  type EntriesOf,
-  finite,
-  integer,
-  must,
-  positive,
-  strictOptions,
-} from '../internal/options.js';
-import { adviceFor } from './bullmq-advice.js';
+import { BOOLEAN, type EntriesOf, finite, integer, must, positive } from '../internal/options.js';
+import { jobOptions } from './bullmq-advice.js';
 
 /**
  * The seconds to wait after a failed attempt. It is a number, a list by attempt whose last entry repeats, an exponential
@@ -107,15 +99,12 @@ const SECONDS = finite('a finite number of seconds, 0 or more', 0);
 
 const BACKOFF_LIST = v.pipe(v.array(SECONDS), v.nonEmpty('must list at least one number of seconds.'));
 
-const EXPONENTIAL_BACKOFF = strictOptions(
-  {
-    base: SECONDS,
-    factor: v.optional(finite('a finite number of 1 or more', 1)),
-    max: v.optional(SECONDS),
-    jitter: v.optional(finite('a number from 0 to 1', 0, 1)),
-  } satisfies EntriesOf<ExponentialBackoff>,
-  { adviceFor },
-);
+const EXPONENTIAL_BACKOFF = jobOptions({
+  base: SECONDS,
+  factor: v.optional(finite('a finite number of 1 or more', 1)),
+  max: v.optional(SECONDS),
+  jitter: v.optional(finite('a number from 0 to 1', 0, 1)),
+} satisfies EntriesOf<ExponentialBackoff>);
 
 /** Only a push can meet the error for a function. */
 export const STORED_BACKOFF = v.lazy((input) => {
@@ -159,7 +148,7 @@ function switchWith<const Entries extends v.ObjectEntries>(settings: Entries) {
       v.transform(
         (input) => (typeof input === 'boolean' ? (input ? {} : undefined) : input) as object | undefined,
       ),
-      v.optional(strictOptions(settings, { adviceFor })),
+      v.optional(jobOptions(settings)),
     ),
   );
 }
@@ -175,14 +164,11 @@ export type StepsSettings = v.InferOutput<typeof STEPS>;
 
 export const ISOLATED = switchWith({ maxMemoryMb: v.optional(integer(1, 1_000_000)) });
 
-export const JOB_OPTIONS = strictOptions(
-  {
-    name: v.optional(STORED_NAME),
-    ...SHARED_JOB_OPTIONS,
-    args: v.optional(must('an array of property names', v.array(STORED_NAME))),
-    inject: INJECT,
-    steps: STEPS,
-    isolated: ISOLATED,
-  } satisfies EntriesOf<JobOptions>,
-  { adviceFor },
-);
+export const JOB_OPTIONS = jobOptions({
+  name: v.optional(STORED_NAME),
+  ...SHARED_JOB_OPTIONS,
+  args: v.optional(must('an array of property names', v.array(STORED_NAME))),
+  inject: INJECT,
+  steps: STEPS,
+  isolated: ISOLATED,
+} satisfies EntriesOf<JobOptions>);

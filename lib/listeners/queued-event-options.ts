@@ -1,9 +1,9 @@
 import * as v from 'valibot';
 import { DELAY_SECONDS, type GroupName } from '../contract/index.js';
-import { BOOLEAN, type EntriesOf, must, strictOptions } from '../internal/options.js';
+import { BOOLEAN, type EntriesOf, must } from '../internal/options.js';
 import {
   type ArgDeclaration,
-  adviceFor,
+  jobOptions,
   SHARED_JOB_OPTIONS,
   type SharedJobOptions,
   STORED_NAME,
@@ -60,7 +60,7 @@ export const QUEUED_EVENT_OPTIONS = {
   sensitive: v.optional(BOOLEAN, false),
 } satisfies EntriesOf<QueuedEventOptions>;
 
-export const LISTENER_OPTIONS = strictOptions(QUEUED_EVENT_OPTIONS, { adviceFor });
+export const LISTENER_OPTIONS = jobOptions(QUEUED_EVENT_OPTIONS);
 
 export type ListenerSettings = v.InferOutput<typeof LISTENER_OPTIONS>;
 
