@@ -48,6 +48,7 @@ function replaceClocks(): (() => void)[] {
   });
   return [
     replace(globalThis, 'Date', date),
+    replace(Real.prototype, 'constructor', date),
     replace(performance, 'now', () => shifted(elapsed())),
     replace(Object(Reflect.get(globalThis, 'Temporal')), 'Now', temporalNow(now)),
   ];

@@ -50,7 +50,13 @@ describe('a field that is not an argument', () => {
     const { queue } = await boot([]);
     vi.useFakeTimers({ toFake: ['Date', 'performance'] });
     onTestFinished(() => void vi.useRealTimers());
-    const clocks = () => [Date, Temporal.Now, Reflect.get(performance, 'now'), Date.now()];
+    const clocks = () => [
+      Date,
+      Date.prototype.constructor,
+      Temporal.Now,
+      Reflect.get(performance, 'now'),
+      Date.now(),
+    ];
     const before = clocks();
 
     await expect(queue.push(new (jobWith(compute))(1))).rejects.toMatchObject(rejection('extra'));
@@ -64,6 +70,7 @@ describe('a field that is not an argument', () => {
     ['an invalid Date', () => new Date(NaN)],
     ['derived from an argument', (id) => `order-${id}`],
     ['a Date from an argument', (id) => new Date(id)],
+    ['derived from the class of a Date', (id) => new Date(id).constructor === Date],
     ['a logger', () => new Logger()],
     ['an object without a prototype', () => Object.create(null)],
     ['a function', () => () => 1],

@@ -342,6 +342,17 @@ describeOnEachServer("the application's session", (driver) => {
       expect(await rowsIn('kinetis_queue_jobs')).toBe(2);
     });
 
+    it('can commit after a lookup of a key that its user may not read', async () => {
+      const { transaction: client, query } = await connectWith('insert');
+      // Unlike a client of pg, this wrapper gets no savepoints.
+      const transaction = { query: (...args) => client.query(...args) };
+      await query('begin');
+      await backend.store([newJob()], { transaction });
+      await backend.findByKey('default', 'key', { transaction }).catch(() => null);
+      await query('commit');
+      expect(await rowsIn('kinetis_queue_jobs')).toBe(1);
+    });
+
     it('can commit every write that succeeded while a push failed', async () => {
       const { transaction, query } = await connectWith('insert');
       await query('begin');

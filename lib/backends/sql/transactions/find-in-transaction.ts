@@ -66,8 +66,9 @@ function findAll(
   return inTransactionOfPush(client, given, async (session, dialect, caller) => {
     if (dialect instanceof MysqlDialect && caller !== undefined)
       return findOnMysql(session, dialect, caller, queue, keys);
+    const read = (on: SqlSession) => all(on, dialect.sql.findByKeys, { queue, ...textList(keys) });
+    const rows = await (caller && (await caller.readAborts('jobs')) ? caller.outside(read) : read(session));
     // An old snapshot of PostgreSQL shows a finished job next to the one that this transaction has pushed since.
-    const rows = await all(session, dialect.sql.findByKeys, { queue, ...textList(keys) });
     return rows.toSorted((a, b) => Number(b['seq']) - Number(a['seq']));
   });
 }

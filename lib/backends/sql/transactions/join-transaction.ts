@@ -194,6 +194,7 @@ async function runJoined<T>(
       isSerializable: checked.isSerializable === true,
       canRead: async (table) =>
         checked.canRead?.(qualified(tableName(dialect, table)), location?.role) ?? false,
+      readAborts: async (table) => checked.readAborts?.(qualified(tableName(dialect, table))) ?? false,
       allOrNothing: checked.allOrNothing ?? ((write) => write()),
     });
     // A transaction that has ended meanwhile may not contain the work.

@@ -10,6 +10,7 @@ export interface CheckedSession extends Partial<
   readonly id: unknown;
   /** See `CallersTransaction`. `queuesRole` is the role of the queue's own connections, if it is known. */
   readonly canRead?: ((table: string, queuesRole: unknown) => Promise<boolean>) | undefined;
+  readonly readAborts?: (table: string) => Promise<boolean>;
   /** A statement that fails changes nothing, and leaves the transaction usable. */
   readonly statements: Statements;
   /** Rejects unless a transaction is open. Absent if the statements check that themselves. */

@@ -124,9 +124,13 @@ export async function checkPostgresql(
       'Set client_encoding to UTF8 and array_nulls to on, or run "grant usage on language plpgsql" for the user.',
     );
   }
+  const unprotected = {
+    statements,
+    readAborts: async (table: string) => (await statements.all(SEES_ALL_ROWS, [table])).length === 0,
+  };
   return {
     ...facts,
-    ...(keepsOrder ? readsWith(wrapped(given, (send) => inSavepoint(statements, send))) : { statements }),
+    ...(keepsOrder ? readsWith(wrapped(given, (send) => inSavepoint(statements, send))) : unprotected),
     // PostgreSQL rejects this outside a transaction. Unlike a savepoint, it can be repeated without using anything up.
     assertOpen: async () => void (await statements.run('lock table pg_catalog.pg_am in access share mode')),
   };

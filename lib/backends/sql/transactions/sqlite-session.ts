@@ -19,7 +19,12 @@ export async function checkSqlite(
     await statements.run('commit');
     throw notInTransaction();
   }
-  // A select from the pragma would take a snapshot, after which a write fails at once instead of waiting for its lock.
+  // A read takes a snapshot, after which a write fails at once instead of waiting for its lock. So a write comes first.
+  async function canRead(table: string): Promise<boolean> {
+    await statements.run(`delete from ${table} where 0`);
+    return true;
+  }
+  // A select from this pragma would be a read.
   const [main] = await statements.all('pragma database_list');
-  return { id: main?.['file'], statements, assertOpen, canRead: async () => true };
+  return { id: main?.['file'], statements, assertOpen, canRead };
 }
