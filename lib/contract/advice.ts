@@ -11,11 +11,8 @@ const VARIABLES = {
   allowEviction: 'REDIS_ALLOW_EVICTION',
 };
 
-/** The advice for another backend that gets one of these options. */
-export const SQL_ONLY = {
-  inbox:
-    'Only a SQL connection has an inbox. Turn it on there, and make that connection the outbox of this one.',
-};
+export const NO_INBOX =
+  'Only a SQL connection has an inbox. Turn it on there, and make that connection the outbox of this one.';
 
 /** The backends that environment variables configure. `prefix` begins their names, as in QUEUE_LEDGER_. */
 export const FROM_ENVIRONMENT = new WeakMap<

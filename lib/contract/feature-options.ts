@@ -8,7 +8,7 @@ import {
   type Schema,
   strictOptions,
 } from '../internal/options.js';
-import { SQL_ONLY } from './advice.js';
+import { NO_INBOX } from './advice.js';
 import type { Capabilities } from './capabilities.js';
 import { byQueue, isName, NAME, POSITIVE_SECONDS } from './checks.js';
 import { ENCRYPTION, type EncryptionOptions } from './encryption-option.js';
@@ -138,7 +138,8 @@ export const FEATURE_SETTINGS = strictOptions(FEATURE_OPTIONS);
 
 /** The schema of a backend function's options: its own and those of the features. */
 export function backendOptions<const Entries extends v.ObjectEntries>(own: Entries) {
-  const adviceFor = (key: string): string | undefined => (key === 'inbox' ? SQL_ONLY.inbox : undefined);
+  const adviceFor = (key: string): string | undefined =>
+    key === 'inbox' ? NO_INBOX : key === 'connectionString' && 'url' in own ? 'Use url.' : undefined;
   return strictOptions({ ...own, ...FEATURE_OPTIONS }, { adviceFor });
 }
 

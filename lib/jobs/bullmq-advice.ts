@@ -31,6 +31,7 @@ const ROWS: readonly Row[] = [
   ],
   [['deduplication'], 'Pass uniqueKey to push(), or debounce: { key, seconds }.'],
   [['timeout'], 'Set timeoutSeconds on the job. It is in seconds, not milliseconds.'],
+  [['timeoutSeconds', 'leaseSeconds'], 'Set it in the options of the job class.', 'delaySeconds'],
   [['lifo'], 'Use priority. A higher one runs first.'],
   [
     ['repeat'],

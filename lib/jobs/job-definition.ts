@@ -235,11 +235,11 @@ export function jobDefinition(target: unknown): JobDefinition {
 /** Returns the definition of a job instance. Throws `JobDeclarationException` for anything else. */
 export function jobDefinitionOf(job: unknown): JobDefinition {
   const target = classOf(job);
-  if (target !== undefined && target !== Object) return jobDefinition(target);
+  if (target !== undefined && target !== Object && !Array.isArray(job)) return jobDefinition(target);
   const problem =
     typeof job === 'function' && isJobClass(job)
       ? `the class ${job.name} itself. Pass new ${job.name}(…).`
-      : `${describeType(job)}. Write a class with @Job() or defineJob(), and pass new ThatClass(…).`;
+      : `${describeType(job)}. Write a class with @Job() or defineJob(), and pass new ThatClass(…). A list goes to pushMany().`;
   throw new JobDeclarationException(`Expected an instance of a class that has @Job(), but got ${problem}`);
 }
 

@@ -6,9 +6,9 @@ import {
   type BackendFactory,
   type FeatureOptions,
   FROM_ENVIRONMENT,
+  NO_INBOX,
   QueueConfigurationException,
   QueueException,
-  SQL_ONLY,
 } from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
@@ -201,10 +201,7 @@ export function readConnection(
   const inbox = variables.readAll({ inbox: CONNECTION_OPTIONS.inbox });
   // With `--url`, the variable may describe another server.
   if (inbox.inbox && backend !== 'sql' && server === undefined)
-    throw variables.error(
-      CONNECTION_OPTIONS.inbox,
-      `is true, but the backend is ${backend}. ${SQL_ONLY.inbox}`,
-    );
+    throw variables.error(CONNECTION_OPTIONS.inbox, `is true, but the backend is ${backend}. ${NO_INBOX}`);
   const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
   // The connection's own URL keeps the variables that complete it, such as REDIS_DB.
   const ownUrl = variables.text(backend === 'sql' ? SQL_OPTIONS.url : REDIS_OPTIONS.url);

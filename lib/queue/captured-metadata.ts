@@ -40,21 +40,14 @@ export function captureFrom(source: CaptureMetadata | undefined): Metadata | und
       `captureMetadata() must return a plain object or undefined, but got ${describeType(captured)}. ${ADVICE}`,
     );
   }
-  const present: [string, string][] = [];
-  for (const [key, value] of Object.entries(captured))
-    if (value !== undefined && value !== null) present.push([key, value]);
-  return Object.fromEntries(present);
+  return Object.fromEntries(Object.entries(captured).filter(([, value]) => value != null)) as Metadata;
 }
 
 /** It is false for a promise, a Map, or an instance that has nothing but getters. */
 function hasMetadataInFields(captured: unknown): boolean {
   if (typeof captured !== 'object' || captured === null) return false;
-  if (
-    typeof Reflect.get(captured, 'then') === 'function' ||
-    Symbol.iterator in captured ||
-    isGenerator(captured)
-  )
-    return false;
+  const isThenable = typeof Reflect.get(captured, 'then') === 'function';
+  if (isThenable || Symbol.iterator in captured || isGenerator(captured)) return false;
   if (isPlainObject(captured) || Object.keys(captured).length > 0) return true;
   const inherited = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(captured));
   return Object.values(inherited).every((member) => 'value' in member);

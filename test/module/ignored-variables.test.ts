@@ -43,6 +43,8 @@ describe('with connections in code', () => {
     [{ QUEUE_ENCRYPTION_KEYS: KEY }, { default: db(keyed(KEY)), ledger: cache() }],
     [{ QUEUE_BIG_LEDGER_ENCRYPTION_KEYS: KEY }, { default: memory(), 'big-ledger': db() }],
     [{ QUEUE_PREFIX: 'staging_' }, db()],
+    [{ QUEUE_INBOX: 'true' }, db()],
+    [{ QUEUE_LIMITS: '{"mail":{"concurrency":1}}' }, cache()],
     [{ QUEUE_PREFIX: 'queue' }, cache()],
     [{ QUEUE_PREFIX: 'prod' }, cache({ prefix: 'preprod' })],
     [{ QUEUE_PREFIX: 'staging' }, broker()],

@@ -169,18 +169,11 @@ export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options:
 }
 
 function parseBatchOptions(call: string, options: BatchOptions) {
-  const own = [
-    'name',
-    'deadlineSeconds',
-    'retentionSeconds',
-    ...CALLBACKS,
-    ...(call === 'batch()' ? ['open'] : []),
-  ];
-  parseArgument(
-    call,
-    knownOptions([...own, ...OPTION_NAMES], { adviceFor, unlisted: SINGLE_JOB_OPTIONS }),
-    options,
+  const own = [...Object.keys(OWN_OPTIONS.entries), ...CALLBACKS].filter(
+    (key) => key !== 'open' || call === 'batch()',
   );
+  const names = knownOptions([...own, ...OPTION_NAMES], { adviceFor, unlisted: SINGLE_JOB_OPTIONS });
+  parseArgument(call, names, options);
   const { name = null, open, deadlineSeconds, retentionSeconds } = parseArgument(call, OWN_OPTIONS, options);
   const defaults = parseDefaults(
     call,

@@ -15,7 +15,7 @@ import { orUndefined } from '../../internal/or-undefined.js';
 import { adviceFor, type PushableJob } from '../../jobs/index.js';
 import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
 import { TIMER_PREFIX } from '../../state/index.js';
-import { standardPattern, timingProblems } from './spelling.js';
+import { standardPattern, timingProblems, yearMistake } from './spelling.js';
 import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
 
 /** What happens to the due times that pass while no worker runs. */
@@ -176,10 +176,8 @@ export async function checkTiming(
   try {
     (await nextTimeOf(name, { ...rules, since: 0 }))(Date.now());
   } catch (cause) {
-    throw new Exception(
-      `${call}: cron must be a pattern such as "0 3 * * *", but got ${describe(rules.cron)}. ${errorText(cause).message}.`,
-      { cause },
-    );
+    const invalid = `cron must be a pattern such as "0 3 * * *", but got ${describe(rules.cron)}. ${errorText(cause).message}.`;
+    throw new Exception(`${call}: ${yearMistake(rules.cron ?? '') ?? invalid}`, { cause });
   }
   for (const { message, isMistake } of await timingProblems(name, rules)) {
     if (isMistake) throw new Exception(`${call}: ${message}`);

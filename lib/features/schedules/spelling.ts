@@ -132,7 +132,7 @@ function incrementProblem(item: string, field: Field): TimingProblem | null {
 }
 
 /** AWS begins with the minute and ends with the year. Its "?" stands for a day, so it is then in the wrong field. */
-function yearMistake(cron: string): string | null {
+export function yearMistake(cron: string): string | null {
   const fields = fieldsOf(cron);
   const isShifted = fields.some(
     ({ field, items }) => ['hour', 'month'].includes(field.unit) && items[0] === '?',

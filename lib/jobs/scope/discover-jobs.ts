@@ -130,12 +130,8 @@ export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
 }
 
 function checkOwnMethods(definition: JobDefinition): string[] {
-  const {
-    target: { prototype },
-    steps,
-    allowsDecorators,
-    failedMethod,
-  } = definition;
+  const { steps, allowsDecorators, failedMethod } = definition;
+  const prototype: object = definition.target.prototype;
   if (steps && !allowsDecorators) checkStepHelpers(prototype);
   const ofHandle = checkMethod(prototype, 'handle', definition);
   return failedMethod === null ? ofHandle : [...ofHandle, ...checkMethod(prototype, 'failed')];

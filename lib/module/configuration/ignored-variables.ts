@@ -52,7 +52,10 @@ export async function findIgnoredVariable(
         : !setting.isGiven && users.some((user) => setting.isSharedWith?.(user.connection));
     if (!isIgnored) continue;
     const isKeys = setting.option === 'encryption';
-    const drain = isKeys ? '' : ' once the queues are empty, because stored jobs do not move';
+    const drain =
+      isKeys || ['limits', 'inbox'].includes(setting.option)
+        ? ''
+        : ' once the queues are empty, because stored jobs do not move';
     const escape =
       isKeys && !own.includes(variable) ? `set ${own[0]}=false` : 'remove or rename the variable';
     return new QueueConfigurationException(
@@ -118,14 +121,21 @@ function serverSettingsOf({ backend }: QueueConnection): Setting[] {
       coversPrefix(String(given['schema'] ?? ''), text, ''),
     isSharedWith: (other) => other.backend.driver === backend.driver,
   });
+  const needed = (option: 'limits' | 'inbox'): Setting =>
+    setting(
+      option,
+      CONNECTION_OPTIONS[option],
+      (text) => Boolean(given[option]) || /^(false|\{\})$/i.test(text),
+    );
   const location = async () => (backend as LocatedBackend).describeLocation?.().catch(() => undefined);
   switch (backend.driver) {
     case 'sql':
-      return [prefix('tablePrefix', DEFAULT_TABLE_PREFIX)];
+      return [needed('limits'), needed('inbox'), prefix('tablePrefix', DEFAULT_TABLE_PREFIX)];
     case 'redis':
-      return [prefix('prefix', DEFAULT_PREFIX)];
+      return [needed('limits'), prefix('prefix', DEFAULT_PREFIX)];
     case 'rabbitmq':
       return [
+        needed('limits'),
         prefix('queuePrefix', '', RABBITMQ_OPTIONS.queuePrefix),
         setting('url', RABBITMQ_OPTIONS.url, (text) => {
           const inEffect = brokersOf(given['url'] ?? RABBITMQ_OPTIONS.url.defaultText);
@@ -134,6 +144,7 @@ function serverSettingsOf({ backend }: QueueConnection): Setting[] {
       ];
     case 'sqs':
       return [
+        needed('limits'),
         prefix('queuePrefix', '', SQS_OPTIONS.queuePrefix),
         setting('accountId', SQS_OPTIONS.accountId, (text) => text === given['accountId']),
         setting('region', SQS_OPTIONS.region, async (text) => text === (await location())?.['region']),
