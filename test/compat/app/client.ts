@@ -1,7 +1,7 @@
 // A producer and operator of plain jobs, for every version.
 import 'reflect-metadata';
 import type { INestApplicationContext } from '@nestjs/common';
-import { type PushOptions, Queue, QueueAdmin, QueueConsumer, type QueuedJob } from '@kinetis/nestjs-queue';
+import { type PushOptions, Queue, QueueAdmin, QueueConsumer } from '@kinetis/nestjs-queue';
 import { appModule, type Behaviour, Report } from './app.module.js';
 import { serve } from './channel.js';
 import { PAYLOAD } from './payload.js';
@@ -10,10 +10,23 @@ function entry(queue: string, label: string, behaviour: Behaviour = 'succeed') {
   return { job: new Report(label, behaviour, PAYLOAD.date, PAYLOAD.data), queue, metadata: PAYLOAD.metadata };
 }
 
-/** The versions differ in which properties of a job are enumerable, and the tests compare all that was stored. */
-function withEnvelope<T extends { job: object | null }>(stored: T) {
-  const { queue, header, body } = (stored.job ?? {}) as Partial<QueuedJob>;
-  return { ...stored, job: { queue, header, body } };
+const FIELDS = [
+  'id',
+  'class',
+  'args',
+  'queue',
+  'attempts',
+  'maxAttempts',
+  'priority',
+  'deferrals',
+  'pushedAt',
+  'metadata',
+];
+
+/** The versions differ in which properties of a job are enumerable. `body` has the stored bytes. */
+function withJobFields<T extends { job: object | null }>(stored: T) {
+  const fields = FIELDS.map((name): [string, unknown] => [name, Reflect.get(stored.job ?? {}, name)]);
+  return { ...stored, job: Object.fromEntries(fields) };
 }
 
 async function operationsOf(app: INestApplicationContext) {
@@ -37,9 +50,9 @@ async function operationsOf(app: INestApplicationContext) {
     promote: (queue: string, id: string) => admin.browse.promote(queue, id),
     retry: (queue: string, id: string) => admin.failed.retry(id, { queue }),
     counts: (queue: string) => queues.counts(queue),
-    failed: async (queue: string) => (await admin.failed.list({ queue })).jobs.map(withEnvelope),
+    failed: async (queue: string) => (await admin.failed.list({ queue })).jobs.map(withJobFields),
     browse: async (queue: string, state: 'ready' | 'delayed' | 'reserved') =>
-      (await admin.browse.list({ queue, state })).jobs.map(withEnvelope),
+      (await admin.browse.list({ queue, state })).jobs.map(withJobFields),
   };
 }
 
