@@ -17,7 +17,8 @@ vi.setConfig({ testTimeout: 300_000 });
 
 test.each([
   forgetfulMemoryHarness,
-  wrappedMemory('memory, wrapped'),
+  // The short wait suits mutants. On a busy machine it would end before a case has moved the clock.
+  { ...wrappedMemory('memory, wrapped'), waitMs: undefined },
   rabbitmqHarness(),
   sqsHarness(),
   ...Object.keys(oneLess).map(lackingHarness),

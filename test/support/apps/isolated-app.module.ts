@@ -21,7 +21,17 @@ import {
 } from '@kinetis/nestjs-queue';
 import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
 import { History } from './history.js';
-import { type Act, Bounded, Heavy, Patient, Plain, Timed, TooBounded, Workflow } from './isolated.jobs.js';
+import {
+  type Act,
+  Bounded,
+  Heavy,
+  Patient,
+  Plain,
+  Successor,
+  Timed,
+  TooBounded,
+  Workflow,
+} from './isolated.jobs.js';
 
 const variable = (name: string): string => process.env[name] ?? '';
 export const history = new History(variable('HISTORY_FILE'));
@@ -162,7 +172,7 @@ class Handlers {
     history.write('destroy');
   }
 
-  @JobHandler([Heavy, Timed, Patient, Bounded, TooBounded, Plain, Workflow])
+  @JobHandler([Heavy, Timed, Successor, Patient, Bounded, TooBounded, Plain, Workflow])
   async run({ data: { act, secret = '' } }: { data: Act }, delivery: JobDelivery): Promise<unknown> {
     history.write('start', { act, attempt: delivery.attempts });
     onNextJob();

@@ -10,6 +10,7 @@ import {
   Plain,
   RELEASE,
   site,
+  Successor,
   Timed,
   TooBounded,
   untilEnded,
@@ -48,7 +49,7 @@ describe('an endless loop, with the programs that it has started,', () => {
     const { fixture, push, run } = await site({ env });
     await push(new Timed({ act: 'loop' }), { uniqueKey: 'a' });
     const [{ pid }] = await fixture.seen('program');
-    await run(new Plain({ act: 'pid' }), { queue: 'heavy', uniqueKey: 'a', onDuplicate: 'replace' });
+    await run(new Successor({ act: 'pid' }), { uniqueKey: 'a', onDuplicate: 'replace' });
     expect(isRunning(pid)).toBe(false);
   });
 
