@@ -66,6 +66,6 @@ export type ListenerSettings = v.InferOutput<typeof LISTENER_OPTIONS>;
 
 /** The options that are set although they have no effect, because the listener is inline. */
 export function ignoredOptions(options: QueuedEventOptions): readonly string[] {
-  const jobOptions = [...Object.keys(SHARED_JOB_OPTIONS), 'delaySeconds', 'transaction'];
-  return options.inline === true ? jobOptions.filter((name) => Reflect.get(options, name) !== undefined) : [];
+  const ofJobs = [...Object.keys(SHARED_JOB_OPTIONS), 'delaySeconds', 'transaction'];
+  return options.inline === true ? ofJobs.filter((name) => Reflect.get(options, name) !== undefined) : [];
 }
