@@ -1,8 +1,7 @@
 // What a delivery does before its replay: it takes up an operator's retry, and starts the next round once all is undone.
+import { hash } from 'node:crypto';
 import type { QueuedJob } from '../../contract/index.js';
-import { tryDecrypt } from '../../encryption/index.js';
 import { newId, type Verdict } from '../../queue/index.js';
-import { decryptCursors } from './encrypted-steps.js';
 import type { JournalEntry, Journal } from './journal.js';
 import {
   awaitsRetry,
@@ -188,12 +187,9 @@ export async function startRound(session: Session): Promise<Verdict | undefined>
 export async function attemptsBeforeProgress(session: Session): Promise<number> {
   const { attempts, body } = session.delivery.job;
   if (attempts === 1) return 0;
-  const { keyring, view } = session;
-  const { progress } = view.value ?? {};
-  // The same cursor has another ciphertext after each write, which would look like progress.
-  const cursors = tryDecrypt(() => decryptCursors(keyring, view.value));
+  const { progress, cursorMoves } = session.view.value ?? {};
   const finished = [...session.journal.steps.values()].filter(({ state }) => state !== 'waiting').length;
-  const mark = keyring.digest(JSON.stringify([body.steps?.wake, finished, cursors]));
+  const mark = hash('sha256', JSON.stringify([body.steps?.wake, finished, cursorMoves]), 'base64url');
   if (progress?.mark === mark) return progress.attempts;
   // The previous attempt has made the progress, so it still counts, and so does this one.
   await session.updateRun((run) => withProgress(run, mark, attempts - 2));

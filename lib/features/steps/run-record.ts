@@ -84,6 +84,8 @@ export interface Run {
   readonly keys: readonly string[];
   /** By idempotency key. */
   readonly cursors?: Readonly<Record<string, StoredResult>>;
+  /** How many deliveries have left the cursors different from how they found them. */
+  readonly cursorMoves?: number | undefined;
   /** The length of the journal when the job last parked. A sharded store can lose one of those pages and keep the later ones. */
   readonly pages?: number;
   /** A cancellation needs a delivery, for undos or for children. */
@@ -243,8 +245,12 @@ export function withoutTakenSignals(run: Run, taken: ReadonlySet<string>): Run |
   return signals.length < run.signals.length ? { ...run, signals } : undefined;
 }
 
-export function withCursors(run: Run, cursors: NonNullable<Run['cursors']>): Run {
-  return { ...run, cursors };
+export function withCursors(
+  run: Run,
+  cursors: NonNullable<Run['cursors']>,
+  cursorMoves: Run['cursorMoves'],
+): Run {
+  return { ...run, cursors, cursorMoves };
 }
 
 export function withProgress(run: Run, mark: string, attempts: number): Run {

@@ -20,6 +20,7 @@ import type { RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
+import { CursorMoves } from './cursor-moves.js';
 import {
   decryptCursors,
   decryptFailure,
@@ -65,6 +66,7 @@ export class Session {
   #broken: Interruption | undefined;
   #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
+  readonly #cursorMoves: CursorMoves;
   readonly #writes = new Batcher<JournalEntry, void>({
     overlap: 'never',
     maxSize: MAX_PAGE_BYTES,
@@ -85,6 +87,7 @@ export class Session {
       sentAt: performance.now() - delivery.durationMs,
       at: performance.now(),
     };
+    this.#cursorMoves = new CursorMoves(this.keyring, view.value);
     this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.newDeadline());
     for (const step of journal.steps.values()) if (step.isSensitive) this.#hide(step);
   }
@@ -222,14 +225,15 @@ export class Session {
     const cursor = encryptResult(this.keyring, PURPOSES.cursor, plain);
     await this.updateRun((run) => {
       const cursors = { ...run.cursors, [key]: cursor };
-      if (run.cursors?.[key] !== undefined) return withCursors(run, cursors);
+      const moves = this.#cursorMoves.after(key, plain);
+      if (run.cursors?.[key] !== undefined) return withCursors(run, cursors, moves);
       for (const step of this.journal.steps.values())
         if (step.state === 'succeeded') delete cursors[this.idempotencyKeyOf(step)];
       // The cursor of a failed step only saves work in a retry.
       for (const step of this.journal.steps.values())
         if (step.state === 'failed' && Object.keys(cursors).length > MAX_CURSORS)
           delete cursors[this.idempotencyKeyOf(step)];
-      if (Object.keys(cursors).length <= MAX_CURSORS) return withCursors(run, cursors);
+      if (Object.keys(cursors).length <= MAX_CURSORS) return withCursors(run, cursors, moves);
       throw new InvalidStepException(
         `checkpoint(): at most ${MAX_CURSORS} unfinished steps can have a cursor. Run fewer at a time.`,
       );
