@@ -13,6 +13,11 @@ export interface EncryptionOptions {
    * decrypt. The first key is required. A later entry is ignored if it is undefined or empty.
    */
   readonly keys: readonly (string | undefined)[];
+  /**
+   * Decrypts what is stored, but encrypts nothing new. It is the step between encryption and none, in either direction.
+   * Defaults to false.
+   */
+  readonly decryptOnly?: boolean | undefined;
 }
 
 const KEY = /^[\w+/-]{43}=?$/;
@@ -50,14 +55,18 @@ export const ENCRYPTION_KEYS: Schema<readonly string[]> = v.pipe(
 );
 
 /** In its output, `keys` is not enumerable, so that logging a backend or its options shows no key. */
-export const ENCRYPTION: Schema<{ readonly keys: readonly string[] }> = v.pipe(
-  must(
-    'an object such as { keys: [process.env.QUEUE_KEY] }',
-    v.custom<object>(
-      (input) => typeof input === 'object' && input !== null && !Array.isArray(input) && 'keys' in input,
+export const ENCRYPTION: Schema<Omit<EncryptionOptions, 'keys'> & { readonly keys: readonly string[] }> =
+  v.pipe(
+    must(
+      'an object such as { keys: [process.env.QUEUE_KEY] }',
+      v.custom<object>(
+        (input) => typeof input === 'object' && input !== null && !Array.isArray(input) && 'keys' in input,
+      ),
+      { secret: true, advice: 'Put the keys into an array named `keys`.' },
     ),
-    { secret: true, advice: 'Put the keys into an array named `keys`.' },
-  ),
-  strictOptions({ keys: ENCRYPTION_KEYS }),
-  v.transform(({ keys }) => Object.defineProperty({ keys }, 'keys', { enumerable: false })),
-);
+    strictOptions({
+      keys: ENCRYPTION_KEYS,
+      decryptOnly: v.optional(must('true or false', v.boolean(), { secret: true })),
+    }),
+    v.transform((settings) => Object.defineProperty({ ...settings }, 'keys', { enumerable: false })),
+  );

@@ -36,7 +36,7 @@ interface SensitiveValue {
 
 /** A job with steps always gets the entry, so that no worker without a key stores the values of its steps. */
 export function encryptArguments(keyring: Keyring, definition: JobDefinition, args: WireObject): WireObject {
-  if (!keyring.isOn) return args;
+  if (!keyring.encrypts) return args;
   const found = sensitiveArguments(definition.args, args);
   if (found.length === 0 && definition.steps === undefined) return args;
   const paths = found.map(({ path }) => path);

@@ -3,13 +3,12 @@
 import {
   createCipheriv,
   createDecipheriv,
-  createHash,
   createHmac,
   createSecretKey,
   type KeyObject,
+  randomBytes,
 } from 'node:crypto';
 import { DecryptionFailedException, MissingEncryptionKeyException } from '../contract/index.js';
-import { randomBuffer } from '../internal/random.js';
 
 const ALGORITHM = 'aes-256-gcm';
 const NONCE_BYTES = 12;
@@ -27,22 +26,33 @@ export const MISSING_KEY_DELAY_SECONDS = 30;
 
 export type Ciphertext = string;
 
-/** The keys of one connection. It has none if encryption is off, and then leaves values as they are. */
+/** The keys of one connection. Without keys, or with `decryptOnly`, it stores values as they are. */
 export class Keyring {
-  /** By id. The first one encrypts. */
+  /** By id. */
   readonly #keys = new Map<string, KeyObject>();
-  readonly #first: readonly [id: string, key: KeyObject] | undefined;
+  readonly #encrypting: readonly [id: string, key: KeyObject] | undefined;
 
-  constructor(keys: readonly string[] = []) {
+  constructor(keys: readonly string[] = [], decryptOnly = false) {
     for (const text of keys) {
       const key = createSecretKey(Buffer.from(text, 'base64'));
-      this.#keys.set(derive(key, 'key id').toString('hex', 0, 4), key);
+      this.#keys.set(idOf(key), key);
     }
-    [this.#first] = this.#keys;
+    if (!decryptOnly) [this.#encrypting] = this.#keys;
   }
 
-  get isOn(): boolean {
-    return this.#first !== undefined;
+  /** Whether it can decrypt anything. */
+  get hasKeys(): boolean {
+    return this.#keys.size > 0;
+  }
+
+  /** Whether new values are encrypted. */
+  get encrypts(): boolean {
+    return this.#encrypting !== undefined;
+  }
+
+  /** The id of the key that encrypts new values. */
+  get encryptingId(): string | undefined {
+    return this.#encrypting?.[0];
   }
 
   /** The ids reveal nothing about the keys. */
@@ -50,16 +60,18 @@ export class Keyring {
     return [...this.#keys.keys()];
   }
 
-  /** The field with which a worker reports its keys. It is absent if encryption is off. */
-  get report(): { readonly keyIds?: readonly string[] } {
-    return this.isOn ? { keyIds: this.ids } : {};
+  /** The fields with which a worker reports its keys. */
+  get report(): { readonly keyIds?: readonly string[]; readonly decryptOnly?: true } {
+    if (!this.hasKeys) return {};
+    return this.encrypts ? { keyIds: this.ids } : { keyIds: this.ids, decryptOnly: true };
   }
 
-  /** Returns the value itself if there is no key, or if it is already encrypted. */
+  /** Returns the value itself if no key encrypts, or if it is already encrypted. */
   encrypt<Value extends object>(purpose: string, value: Value | Ciphertext): Value | Ciphertext {
-    if (this.#first === undefined || typeof value === 'string') return value;
-    const [id, key] = this.#first;
-    const nonce = randomBuffer(NONCE_BYTES);
+    if (this.#encrypting === undefined || typeof value === 'string') return value;
+    const [id, key] = this.#encrypting;
+    // A nonce that is used twice breaks the cipher, and a copy of this process would share any bytes that were fetched ahead.
+    const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(ALGORITHM, key, nonce, CIPHER_OPTIONS).setAAD(Buffer.from(purpose));
     const data = Buffer.concat([cipher.update(JSON.stringify(value), 'utf8'), cipher.final()]);
     return `${id}:${Buffer.concat([nonce, cipher.getAuthTag()]).toString('base64')}:${data.toString('base64')}`;
@@ -87,13 +99,6 @@ export class Keyring {
     } catch {
       throw decryptionFailed();
     }
-  }
-
-  /** Hashes a text that may hold a secret. With a key, a guess cannot be checked against the result. */
-  digest(text: string): string {
-    const key = this.#first?.[1];
-    const hash = key === undefined ? createHash('sha256') : createHmac('sha256', derive(key, 'digest'));
-    return hash.update(text).digest('base64url');
   }
 }
 
@@ -138,6 +143,6 @@ export function tryDecrypt<Value>(decrypt: () => Value): Value | DecryptionError
   }
 }
 
-function derive(key: KeyObject, label: string): Buffer {
-  return createHmac('sha256', key).update(`kinetis-queue ${label}`).digest();
+function idOf(key: KeyObject): string {
+  return createHmac('sha256', key).update('kinetis-queue key id').digest().toString('hex', 0, 4);
 }

@@ -12,7 +12,7 @@ export const RESULT = 'result';
 
 /** Encrypts both fields. A value that is empty or already encrypted stays as it is. */
 export function encryptResult(keyring: Keyring, purpose: string, stored: StoredResult): StoredResult {
-  if (!keyring.isOn || isEmpty(stored) || ciphertextOf(stored) !== undefined) return stored;
+  if (!keyring.encrypts || isEmpty(stored) || ciphertextOf(stored) !== undefined) return stored;
   const { result, exactResult } = stored;
   return { exactResult: { [TAG]: keyring.encrypt(purpose, { result, exactResult }) as string } };
 }

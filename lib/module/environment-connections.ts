@@ -251,14 +251,27 @@ function readFeatures(variables: Variables): FeatureOptions {
 }
 
 /** A named connection inherits the keys. An empty variable is an error, because a missing secret often expands to nothing. */
-function readEncryption({ environment, connection }: Variables, isCli: boolean): FeatureOptions {
+function readEncryption(variables: Variables, isCli: boolean): FeatureOptions {
+  const { environment, connection } = variables;
   const option = CONNECTION_OPTIONS.encryptionKeys;
   const names = [variableOf(option, connection), variableOf(option)];
   const name = names.find((each) => rawText(environment, each) !== undefined);
+  // A connection with its own keys keeps encrypting when the default one stops.
+  const decryptOnly =
+    name === variableOf(option)
+      ? readInherited(variables, CONNECTION_OPTIONS.decryptOnly)
+      : variables.read(CONNECTION_OPTIONS.decryptOnly);
   // The CLI stores no sensitive argument, so it accepts a similar variable, which the application may read in its code.
-  if (name === undefined && !isCli) rejectMisspeltKeys(environment, names);
+  if (name === undefined && !isCli) {
+    rejectMisspeltKeys(environment, names);
+    if (decryptOnly)
+      throw variables.error(
+        CONNECTION_OPTIONS.decryptOnly,
+        `is true, but ${names[0]} is not set. Set the keys, or remove this variable if no stored job needs them.`,
+      );
+  }
   const keys = name !== undefined && readOption(option, name, rawText(environment, name) ?? '');
-  return keys === false ? {} : { encryption: { keys } };
+  return keys === false ? {} : { encryption: { keys, ...(decryptOnly && { decryptOnly }) } };
 }
 
 /** Reads a variable that a named connection inherits from the default one, unless it has its own. */

@@ -122,7 +122,8 @@ export class QueueConnection implements ObservedConnection {
       backend.featureOptions ?? {},
     );
     // A backend that runs each job inside its push stores nothing.
-    this.keyring = new Keyring(backend.capabilities.delivers ? this.settings.encryption?.keys : []);
+    const encryption = backend.capabilities.delivers ? this.settings.encryption : undefined;
+    this.keyring = new Keyring(encryption?.keys, encryption?.decryptOnly);
     this.storedName = this.settings.storedName ?? name;
     this.timers = new Timers(this.storedName, () => this.state('A timer'));
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>

@@ -77,7 +77,7 @@ export function storedResult(
       const exactResult = exactOf(value);
       const shownWith = (redact: Redact): WireValue => displayed(EXACT.decode(exactResult, []), redact);
       const stored = { result: withinLimit(shownWith(redactor(found)), limit), exactResult };
-      const mayHoldSecret = keyring.isOn && found.length > 0;
+      const mayHoldSecret = keyring.encrypts && found.length > 0;
       return mayHoldSecret && !isDeepStrictEqual(stored.result, shownWith(String))
         ? encrypted(keyring, stored)
         : stored;
@@ -95,7 +95,7 @@ export function storedResult(
 
 /** A record has room for two copies of the largest size. If the ciphertext is larger than that size, the other copy makes room. */
 function encrypted(keyring: Keyring, stored: StoredResult): StoredResult {
-  if (!keyring.isOn) return stored;
+  if (!keyring.encrypts) return stored;
   const { exactResult } = encryptResult(keyring, RESULT, { exactResult: stored.exactResult });
   const bytes = Buffer.byteLength(JSON.stringify([stored.result, exactResult]));
   return { result: bytes > 2 * MAX_BYTES.result ? REDACTED : stored.result, exactResult };

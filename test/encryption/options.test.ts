@@ -55,6 +55,7 @@ test.each([
   ['a key without a list', (key) => ({ keys: key }), KEY],
   ['a key under another name', (key) => ({ key }), KEY],
   ['a list without an object', (key) => [key], KEY],
+  ['a key in place of a flag', (key) => ({ keys: [KEY], decryptOnly: key }), NEW_KEY],
   ['only a key', (key) => key, KEY],
 ])('%s is rejected, and the error does not show it', (_, optionOf, key) => {
   expect(inspect(errorOf(() => memory({ encryption: optionOf(key) })))).not.toContain(key.slice(0, 20));
@@ -92,6 +93,17 @@ describe('QUEUE_ENCRYPTION_KEYS', () => {
     expect(keysOf({ ...shared, QUEUE_LEDGER_ENCRYPTION_KEYS: NEW_KEY }, 'ledger')).toEqual([NEW_KEY]);
     expect(keysOf({ ...shared, QUEUE_LEDGER_ENCRYPTION_KEYS: 'false' }, 'ledger')).toBeUndefined();
     expect(keysOf({ QUEUE_A_ENCRYPTION_KEYS: KEY })).toBeUndefined();
+  });
+
+  test('QUEUE_ENCRYPTION_DECRYPT_ONLY goes with the keys, and needs them', () => {
+    const stopping = { ...BASE, QUEUE_ENCRYPTION_KEYS: KEY, QUEUE_ENCRYPTION_DECRYPT_ONLY: 'true' };
+    const ofLedger = (variables) => connectionOf({ ...stopping, ...variables }, 'ledger').options.encryption;
+    expect(ofLedger({})).toEqual({ keys: [KEY], decryptOnly: true });
+    expect(ofLedger({ QUEUE_LEDGER_ENCRYPTION_DECRYPT_ONLY: 'false' })).toEqual({ keys: [KEY] });
+    expect(ofLedger({ QUEUE_LEDGER_ENCRYPTION_KEYS: NEW_KEY })).toEqual({ keys: [NEW_KEY] });
+    const { message } = errorOf(() => keysOf({ QUEUE_ENCRYPTION_DECRYPT_ONLY: 'true' }));
+    expect(message).toContain('QUEUE_ENCRYPTION_KEYS');
+    expect(keysOf({ QUEUE_ENCRYPTION_DECRYPT_ONLY: 'false' })).toBeUndefined();
   });
 
   test.each(['', ' ', `,${KEY}`, KEY.slice(4), 'true'])(

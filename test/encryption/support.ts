@@ -8,6 +8,8 @@ export const SECRET = 'hunter2-token';
 /** The options of a connection with these keys. */
 export const keyed = (...keys: string[]) => (keys.length === 0 ? {} : { encryption: { keys } });
 
+export const decrypting = (...keys: string[]) => ({ encryption: { keys, decryptOnly: true } });
+
 /** Whether a text has the marker as it is, in hexadecimal digits, or at any offset inside base64. */
 export function reveals(text: string, marker: string): boolean {
   const inBase64 = [0, 1, 2].flatMap((offset) =>

@@ -14,7 +14,7 @@ import { recordQueues } from '../../lib/testing.js';
 import { commandLine } from '../cli/support/command-line.js';
 import { folderWith, sqliteFactory } from '../cli/support/config-file.js';
 import { sqliteStore } from '../cli/support/sqlite-store.js';
-import { KEY, keyed, NEW_KEY } from '../encryption/support.js';
+import { decrypting, KEY, keyed, NEW_KEY } from '../encryption/support.js';
 import { boot } from './support/boot.js';
 
 type Connections = BackendFactory | { default: BackendFactory; [name: string]: BackendFactory };
@@ -42,6 +42,9 @@ describe('with connections in code', () => {
     [{ QUEUE_ENCRYPTION_KEYS: `${NEW_KEY},${KEY}` }, db(keyed(NEW_KEY))],
     [{ QUEUE_ENCRYPTION_KEYS: KEY }, { default: db(keyed(KEY)), ledger: cache() }],
     [{ QUEUE_BIG_LEDGER_ENCRYPTION_KEYS: KEY }, { default: memory(), 'big-ledger': db() }],
+    [{ QUEUE_ENCRYPTION_DECRYPT_ONLY: 'true' }, db(keyed(KEY))],
+    [{ QUEUE_ENCRYPTION_DECRYPT_ONLY: 'false' }, db(decrypting(KEY))],
+    [{ QUEUE_ENCRYPTION_DECRYPT_ONLY: 'true' }, { default: db(decrypting(KEY)), ledger: db(keyed(KEY)) }],
     [{ QUEUE_PREFIX: 'staging_' }, db()],
     [{ QUEUE_INBOX: 'true' }, db()],
     [{ QUEUE_LIMITS: '{"mail":{"concurrency":1}}' }, cache()],
@@ -80,6 +83,11 @@ describe('with connections in code', () => {
     [
       { QUEUE_ENCRYPTION_KEYS: KEY, QUEUE_B_ENCRYPTION_KEYS: 'false' },
       { default: db(keyed(KEY)), b: db() },
+    ],
+    [{ QUEUE_ENCRYPTION_KEYS: KEY, QUEUE_ENCRYPTION_DECRYPT_ONLY: 'true' }, db(decrypting(KEY))],
+    [
+      { QUEUE_ENCRYPTION_DECRYPT_ONLY: 'true' },
+      { default: db(decrypting(KEY)), a: db(keyed(NEW_KEY)), b: db() },
     ],
     [{ QUEUE_PREFIX: 'kinetis_queue_' }, db()],
     [{ QUEUE_PREFIX: 'staging' }, db({ tablePrefix: 'shop_staging_' })],

@@ -16,7 +16,9 @@ const MAX_NAMES = 5;
 export function ownEncryption({ keyring }: QueueConnection): Finding {
   return ok(
     TOPIC,
-    keyring.isOn ? `is on, with ${describeKeys(keyring.ids)}` : 'is off in the configuration of this command',
+    keyring.hasKeys
+      ? `is on, with ${describeKeys(keyring.ids)}`
+      : 'is off in the configuration of this command',
   );
 }
 

@@ -49,8 +49,10 @@ export interface WorkerInfo {
   readonly pid: number;
   readonly packageVersion: string;
   readonly appVersion: string | null;
-  /** The ids of its encryption keys. The first one encrypts. It is absent if the worker has no key. */
+  /** The ids of its encryption keys. The first one encrypts, unless `decryptOnly` is set. It is absent if the worker has no key. */
   readonly keyIds?: readonly string[] | undefined;
+  /** Set if the worker has keys, but encrypts nothing. */
+  readonly decryptOnly?: true | undefined;
   /** A `silent` worker has missed two reports. It was killed, is blocked, or cannot reach the state store. */
   readonly state: 'running' | 'paused' | 'stopping' | 'silent';
   /** When it was paused, in milliseconds since 1970. */
@@ -137,7 +139,7 @@ export class Heartbeat {
     private readonly worker: WorkerContext,
     private readonly recorder: Recorder,
     private readonly appVersion: string | null,
-    private readonly keys: Pick<WorkerInfo, 'keyIds'>,
+    private readonly keys: Pick<WorkerInfo, 'keyIds' | 'decryptOnly'>,
   ) {}
 
   /** Returns the milliseconds until the next call. A change of state and the first long job are written at once. */

@@ -201,7 +201,7 @@ function contextOf(
   const { job, signal } = session.delivery;
   const idempotencyKey = session.idempotencyKeyOf(work);
   const { keyring, view } = session;
-  const maxBytes = keyring.isOn ? MAX_CURSOR_BYTES.encrypted : MAX_CURSOR_BYTES.plain;
+  const maxBytes = keyring.encrypts ? MAX_CURSOR_BYTES.encrypted : MAX_CURSOR_BYTES.plain;
   const store = async (value: unknown): Promise<void> => {
     const cursor = smallValue(value, maxBytes);
     if (cursor === null) {

@@ -25,7 +25,7 @@ export const PURPOSES = {
 
 /** What is already encrypted stays as it is. */
 export function encryptEntry(keyring: Keyring, entry: JournalEntry): JournalEntry {
-  if (!keyring.isOn || 'retry' in entry) return entry;
+  if (!keyring.encrypts || 'retry' in entry) return entry;
   if ('failure' in entry)
     return { failure: { ...entry.failure, thrown: keyring.encrypt(PURPOSES.failure, entry.failure.thrown) } };
   const { name, value, thrown } = entry;

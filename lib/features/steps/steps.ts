@@ -128,8 +128,8 @@ export class Steps implements Feature, StepHooks {
   }
 
   #signalData(given: unknown): StoredResult {
-    const { isOn } = this.tracker.connection.keyring;
-    const maxBytes = isOn ? MAX_SIGNAL_BYTES.encrypted : MAX_SIGNAL_BYTES.plain;
+    const { encrypts } = this.tracker.connection.keyring;
+    const maxBytes = encrypts ? MAX_SIGNAL_BYTES.encrypted : MAX_SIGNAL_BYTES.plain;
     const data = smallValue(given, maxBytes);
     if (data !== null) return data;
     throw new InvalidQueueArgumentException(

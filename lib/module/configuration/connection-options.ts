@@ -125,6 +125,13 @@ export const CONNECTION_OPTIONS = {
       'Comma-separated keys that encrypt sensitive values. The first encrypts, and all decrypt. `false` turns encryption off.',
     defaultText: "the default connection's, or false",
   },
+  decryptOnly: {
+    ...TRUE_OR_FALSE,
+    variable: 'QUEUE_<NAME>_ENCRYPTION_DECRYPT_ONLY',
+    summary:
+      'Decrypt what is stored, but encrypt nothing new. A connection that inherits the keys inherits this too.',
+    defaultText: 'false',
+  },
   limits: {
     parse: parseJson,
     schema: LIMITS,

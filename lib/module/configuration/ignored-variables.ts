@@ -53,7 +53,7 @@ export async function findIgnoredVariable(
     if (!isIgnored) continue;
     const isKeys = setting.option === 'encryption';
     const drain =
-      isKeys || ['limits', 'inbox'].includes(setting.option)
+      isKeys || ['limits', 'inbox', 'encryption.decryptOnly'].includes(setting.option)
         ? ''
         : ' once the queues are empty, because stored jobs do not move';
     const escape =
@@ -78,6 +78,7 @@ function settingsOf(connection: QueueConnection): Setting[] {
       // What a state store or an outbox holds for another connection is encrypted with the keys of that one.
       isSharedWith: (other) => ![other.stateStoreName, other.settings.outbox].includes(connection.name),
     },
+    ...decryptOnlyOf(connection),
     {
       option: 'storedName',
       isGiven: connection.settings.storedName !== undefined,
@@ -85,6 +86,21 @@ function settingsOf(connection: QueueConnection): Setting[] {
       agreesWith: (text) => text === connection.storedName,
     },
     ...serverSettingsOf(connection),
+  ];
+}
+
+/** The variable says nothing about a connection without keys. */
+function decryptOnlyOf({ settings: { encryption }, keyring }: QueueConnection): Setting[] {
+  if (encryption === undefined) return [];
+  const { decryptOnly } = encryption;
+  return [
+    {
+      option: 'encryption.decryptOnly',
+      isGiven: decryptOnly !== undefined,
+      variables: [CONNECTION_OPTIONS.decryptOnly],
+      agreesWith: (text) => CONNECTION_OPTIONS.decryptOnly.parse(text) === (decryptOnly ?? false),
+      isSharedWith: (other) => other.keyring.ids.includes(keyring.ids[0] ?? ''),
+    },
   ];
 }
 

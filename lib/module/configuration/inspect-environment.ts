@@ -99,7 +99,7 @@ function typoWarning(variable: string, known: ReadonlySet<string>): string | nul
 export function rejectMisspeltKeys(environment: Environment, names: readonly string[]): void {
   for (const found of Object.keys(environment).map(intendedName)) {
     // QUEUE_A_ENCRYPTION_KEYS is close to QUEUE_ENCRYPTION_KEYS, but belongs to another connection.
-    if (/^QUEUE_\w+_ENCRYPTION_KEYS$/.test(found)) continue;
+    if (/^QUEUE_(\w+_ENCRYPTION_KEYS|(\w+_)?ENCRYPTION_DECRYPT_ONLY)$/.test(found)) continue;
     const meant =
       nearMiss(found, names) ?? names.find((name) => found.startsWith(name.replace('ION_KEYS', '')));
     if (meant === undefined) continue;

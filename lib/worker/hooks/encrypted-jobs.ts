@@ -46,7 +46,7 @@ export function encryptedJobs(connection: QueueConnection, { options }: WorkerCo
       const { job, definition } = delivery;
       const error = whyLocked(keyring, job.args);
       if (error !== null) return hold(delivery, error);
-      if (keyring.isOn && definition !== null && hasPlainSecrets(definition, job.body.args)) {
+      if (keyring.encrypts && definition !== null && hasPlainSecrets(definition, job.body.args)) {
         connection.warnOnce(
           `A job ${job.class} was stored with unencrypted sensitive arguments. That is expected if it was pushed before ` +
             `encryption was turned on. Otherwise set ${settingOf(backend, 'encryption')} in its producer too, or call upsert() ` +
