@@ -1,4 +1,5 @@
 import { randomFillSync } from 'node:crypto';
+import { startupSnapshot } from 'node:v8';
 
 /** Random bytes are fetched in bulk, because a call for a few costs as much as a call for thousands. */
 const pool = Buffer.alloc(4_096);
@@ -17,12 +18,6 @@ function take(bytes: number): number {
 export function randomText(bytes: number, encoding: 'hex' | 'base64url'): string {
   const start = take(bytes);
   return pool.toString(encoding, start, start + bytes);
-}
-
-/** Returns up to 4,096 random bytes. */
-export function randomBuffer(bytes: number): Buffer {
-  const start = take(bytes);
-  return Buffer.from(pool.subarray(start, start + bytes));
 }
 
 let stem = '';
@@ -46,9 +41,16 @@ export function randomIdDigits(): string {
   return taken;
 }
 
-/** Discards the random bytes that were fetched ahead, so that a simulated run does not depend on the one before it. */
+/** Discards the random bytes that were fetched ahead. A simulated run calls it, so as not to depend on the run before it. */
 export function resetRandom(): void {
   next = pool.length;
   serial = 0;
   digits = '';
+}
+
+// All processes that start from one snapshot would otherwise create the same ids and receipts. The application's own callbacks
+// may draw bytes after the first of these two, or before the second.
+if (startupSnapshot.isBuildingSnapshot()) {
+  startupSnapshot.addSerializeCallback(resetRandom);
+  startupSnapshot.addDeserializeCallback(resetRandom);
 }
