@@ -43,11 +43,15 @@ export function markListener(prototype: object, mark: ListenerMark): void {
   addJobSource(prototype, listenerJobs);
 }
 
-/** Includes the marks of superclasses, except for methods that the class marks again. */
+/** Includes the marks of superclasses, except for methods that the class marks again. Those stay sensitive. */
 export function queuedEventMarks(prototype: object): readonly ListenerMark[] {
   const superclass = Reflect.getPrototypeOf(prototype);
   const inherited = superclass === null ? [] : queuedEventMarks(superclass);
-  const own = ownMetadataList<ListenerMark>(MARKS, prototype);
+  const own = ownMetadataList<ListenerMark>(MARKS, prototype).map((mark) =>
+    inherited.some(({ method, settings }) => method === mark.method && settings.sensitive)
+      ? { ...mark, settings: { ...mark.settings, sensitive: true } }
+      : mark,
+  );
   return [...inherited.filter((mark) => own.every(({ method }) => method !== mark.method)), ...own];
 }
 

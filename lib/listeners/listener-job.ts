@@ -5,6 +5,7 @@ import { builtInCodec, type Codec, plainCodec, stringCodec } from '../jobs/argum
 import { CodecFailure } from '../jobs/arguments/custom-codecs.js';
 import { describeLostField, LOST_FIELD_ADVICE, privateGettersOf } from '../jobs/arguments/lost-fields.js';
 import { isClass, planConstructor } from '../jobs/arguments/plan-constructor.js';
+import { readHasSecrets } from '../jobs/arguments/sensitive-marks.js';
 import {
   copyWireValue,
   defineOwn,
@@ -13,7 +14,7 @@ import {
   toWireValue,
   wrongType,
 } from '../jobs/arguments/wire-value.js';
-import { isNative, parseMethodParameters } from '../jobs/constructor/syntax.js';
+import { classChain, isNative, parseMethodParameters } from '../jobs/constructor/syntax.js';
 import {
   declaredCodec,
   encodeInstance,
@@ -116,6 +117,7 @@ const ADVICE =
   'Otherwise give the parameter an entry in @OnQueuedEvent(event, { types: [...] }): Object for a value that ' +
   'contains dates, bigints or buffers, or a codec for anything else.';
 const CHANGE_ADVICE = 'use the option "types" to give the parameter a codec that reads both forms';
+const MARK_ADVICE = 'give the listener the option "sensitive: true"';
 
 /**
  * Defines the job of one listener. Each listener has its own job class, so that it has its own name, options and
@@ -173,20 +175,35 @@ export function defineListenerJob(
 }
 
 /** Every value is optional. For a missing one, the listener gets undefined, as it would inside `emit()`. */
-function planValue(id: string, parameter: ValueParameter, sensitive: boolean): ArgumentPlan {
+function planValue(id: string, parameter: ValueParameter, isMarked: boolean): ArgumentPlan {
   const { name } = parameter;
-  const codec = codecFor(id, parameter);
+  const codec = codecFor(id, parameter, isMarked);
   const { parts } = codec;
+  const sensitive = isMarked || hasSecretsOutsideParts(parameter, parts !== undefined);
   const warning = parts?.flatMap((part) => part.warning ?? []).join(' ') || null;
   const plan = { property: name, parameter: name, sensitive, optional: true, warning, parts };
-  return planArgument({ ...plan, job: id, codec, advice: ADVICE, changeAdvice: CHANGE_ADVICE });
+  return planArgument({
+    ...plan,
+    job: id,
+    codec,
+    advice: ADVICE,
+    changeAdvice: CHANGE_ADVICE,
+    markAdvice: MARK_ADVICE,
+  });
+}
+
+/** The parts of an event keep the marks of its class and its superclasses. Any other mark applies to the whole value. */
+function hasSecretsOutsideParts({ declared, emitted }: ValueParameter, hasParts: boolean): boolean {
+  const stored = declared ?? emitted;
+  const inParts: readonly unknown[] = hasParts && isClass(stored) ? classChain(stored) : [];
+  return [declared, emitted].some((type) => !inParts.includes(type) && readHasSecrets(type));
 }
 
 type ValueCodec = Codec & Pick<ArgumentPlan, 'parts'>;
 
-function codecFor(id: string, { name, declared, emitted }: ValueParameter): ValueCodec {
+function codecFor(id: string, { name, declared, emitted }: ValueParameter, isInSecret: boolean): ValueCodec {
   const type = declared ?? emitted;
-  if (isEventClass(type)) return eventClassCodec(id, name, type);
+  if (isEventClass(type)) return eventClassCodec(id, name, type, isInSecret);
   if (declared !== null) return declaredCodec(`Listener ${id}: the entry of types for "${name}"`, declared);
   return builtInCodec(emitted) ?? plainCodec;
 }
@@ -201,7 +218,7 @@ function isEventClass(type: unknown): type is EventClass {
  * Stores an instance of exactly this class as its constructor's arguments, like a job. If the constructor has no
  * parameters, it stores the instance's own properties, and assigns them to a new instance. It accepts null.
  */
-function eventClassCodec(id: string, name: string, target: EventClass): ValueCodec {
+function eventClassCodec(id: string, name: string, target: EventClass, isInSecret: boolean): ValueCodec {
   const title = `Listener ${id}: event class ${target.name}`;
   if (isNative(target)) {
     throw new JobDeclarationException(
@@ -209,7 +226,7 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
     );
   }
   const job = `${id}, event class ${target.name}`;
-  const args = planConstructor(target, null, { title, isJob: false, job, prefix: `${name}.` });
+  const args = planConstructor(target, null, { title, isJob: false, job, prefix: `${name}.`, isInSecret });
   const type = { name: job, target, args, privateGetters: privateGettersOf({ name: job, target, args }) };
   // emit() can only log the error of a push, so the event would be lost. A sample finds most such fields at the boot.
   // There is none if the constructor needs real arguments.

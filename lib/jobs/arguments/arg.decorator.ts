@@ -2,9 +2,10 @@ import 'reflect-metadata';
 import { JobDeclarationException } from '../../contract/index.js';
 import { describeType } from '../../internal/describe.js';
 import { isGeneratedName } from '../class-names.js';
-import { classChain } from '../constructor/syntax.js';
+import { isJobClass } from '../job-definition.js';
 import { builtInCodec, type Codec, type EnumObject } from './built-in-codecs.js';
 import { type ArgCodec, customCodec, type StandardSchema } from './custom-codecs.js';
+import { addMark, isSecret, type SensitiveMark, wereMarksRead } from './sensitive-marks.js';
 import { isDataClass, taggedCodec } from './tagged-codec.js';
 
 /* oxlint-disable typescript/no-explicit-any -- `unknown` would reject every typed class, codec and schema */
@@ -87,9 +88,7 @@ export function Arg<const A extends ArgDeclaration | BigIntConstructor | AnyClas
     assertConstructorParameter('@Arg()', target, method, index);
     const where = `Class ${target.name}, constructor parameter ${index + 1}: @Arg()`;
     const codec = declaredCodec(where, declaration, ...nestedClasses);
-    markParameter(target, index, { codec });
-    // Instances are stored by their properties, so a sensitive parameter of their class can only be hidden with the rest.
-    if (codec.classes?.some(hasSensitiveParameter)) markParameter(target, index, { sensitive: true });
+    markParameter(target, index, { codec, types: [declaration, ...nestedClasses] });
   };
 }
 
@@ -97,10 +96,19 @@ export function Arg<const A extends ArgDeclaration | BigIntConstructor | AnyClas
  * Marks a constructor argument as a secret. Logs, events and the dashboard show `[redacted]` instead, and errors reveal
  * nothing about its content. The stored value is encrypted if the connection has the option `encryption`.
  *
- * @throws JobDeclarationException if it is not on a constructor parameter
+ * The mark also applies to the arguments of a subclass that reach this parameter, and to an argument that holds an
+ * instance of this class.
+ *
+ * @throws JobDeclarationException if it is not on a constructor parameter, or if it is applied after `@Job()`
  * @publicApi
  */
 export function Sensitive() {
+  // Without its parentheses, this function is the decorator, and its result is ignored.
+  if (arguments.length > 0) {
+    throw new JobDeclarationException(
+      '@Sensitive() takes no arguments, and marks a whole parameter as sensitive. Write it with empty parentheses.',
+    );
+  }
   return (target: AnyClass, method: undefined, index: number): void => {
     assertConstructorParameter('@Sensitive()', target, method, index);
     markParameter(target, index, { sensitive: true });
@@ -115,7 +123,9 @@ function assertConstructorParameter(
 ): void {
   if (typeof target === 'function' && method === undefined && typeof index === 'number') return;
   const owner = typeof target === 'function' ? target : (target as object | undefined)?.constructor;
-  const place = method === undefined ? 'is not on a parameter' : `is on a parameter of ${String(method)}()`;
+  const member =
+    typeof index === 'number' ? `a parameter of ${String(method)}()` : `the member ${String(method)}`;
+  const place = method === undefined ? 'is not on a parameter' : `is on ${member}`;
   throw new JobDeclarationException(
     `Class ${owner?.name}: ${decorator} ${place}. Put it on a parameter of the job's constructor.`,
   );
@@ -155,26 +165,36 @@ function whyUnsupported(declaration: unknown): string {
         `decode(), or a Standard Schema, but got ${describeType(declaration)}.`;
 }
 
-interface ParameterMarks {
-  readonly sensitive?: boolean;
-  readonly sensitiveFields?: readonly string[] | undefined;
-  readonly codec?: Codec;
+const CODECS = 'kinetis-queue:parameter-codecs';
+
+/** The codecs that are declared on a class's own constructor, by parameter index. */
+export function parameterCodecs(target: object): ReadonlyMap<number, Codec> {
+  return (Reflect.getOwnMetadata(CODECS, target) as Map<number, Codec> | undefined) ?? new Map();
 }
 
-const MARKS = 'kinetis-queue:parameters';
-
-/** The marks of a class's own constructor, by parameter index. */
-export function parameterMarks(target: object): ReadonlyMap<number, ParameterMarks> {
-  return (Reflect.getOwnMetadata(MARKS, target) as Map<number, ParameterMarks> | undefined) ?? new Map();
+export function markParameter(
+  target: Function,
+  index: number,
+  { codec, ...mark }: SensitiveMark & { readonly codec?: Codec },
+): void {
+  if (isSecret(mark)) assertMarkApplies(target, index);
+  addMark(target, index, mark);
+  if (codec !== undefined)
+    Reflect.defineMetadata(CODECS, new Map(parameterCodecs(target)).set(index, codec), target);
 }
 
-export function markParameter(target: object, index: number, marks: ParameterMarks): void {
-  const all = new Map(parameterMarks(target));
-  Reflect.defineMetadata(MARKS, all.set(index, { ...all.get(index), ...marks }), target);
-}
-
-function hasSensitiveParameter(type: Function): boolean {
-  return classChain(type).some((each) =>
-    [...parameterMarks(each).values()].some(({ sensitive, sensitiveFields }) => sensitive || sensitiveFields),
-  );
+/** A job's arguments are planned once, so a later mark would have no effect. */
+function assertMarkApplies(target: Function, index: number): void {
+  const start = `Class ${target.name}: constructor parameter ${index + 1} is marked as sensitive`;
+  if (wereMarksRead(target)) {
+    throw new JobDeclarationException(
+      `${start} after a job that stores this class was declared. Apply @Sensitive() and @Arg() before that @Job().`,
+    );
+  }
+  if (isJobClass(target)) {
+    throw new JobDeclarationException(
+      `${start}, but the class comes from defineJob(), which reads no decorators. Use defineJob(name, { sensitive: true }), ` +
+        'or list the fields in that option.',
+    );
+  }
 }

@@ -6,6 +6,7 @@ import {
 import { type Codec, plainCodec } from './built-in-codecs.js';
 import { CodecFailure } from './custom-codecs.js';
 import { assertNoPlaceholder, fieldValues } from './placeholders.js';
+import { containsSecretInstance } from './sensitive-marks.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { suggestArg } from './tagged-codec.js';
 import { InvalidValue } from './wire-value.js';
@@ -50,6 +51,10 @@ interface ArgumentSettings extends Omit<ArgumentPlan, 'encode' | 'decode'> {
   readonly advice?: string;
   /** Completes the sentence "If its type changed, …", for such a parameter. */
   readonly changeAdvice?: string;
+  /** Replaces the advice to add `@Sensitive()`, for such a parameter. */
+  readonly markAdvice?: string;
+  /** It is an argument of an event that is sensitive as a whole. */
+  readonly isInSecret?: boolean | undefined;
 }
 
 const ARG_ADVICE =
@@ -59,6 +64,8 @@ const ARG_ADVICE =
 /** Wraps a codec so that it throws public exceptions. They name the position of a problem, never a key or a value. */
 export function planArgument(settings: ArgumentSettings): ArgumentPlan {
   const { codec, sensitive, sensitiveFields } = settings;
+  // Only an application's codec accepts instances of classes that the declaration does not name.
+  const mayRevealSecret = codec.isCustom && codec.schema === undefined && !sensitive && !settings.isInSecret;
   return {
     ...settings,
     encode(value, budget, undefinedArgs) {
@@ -68,6 +75,9 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
           return undefined;
         }
         const encoded = codec.encode(value, budget, undefinedArgs);
+        if (mayRevealSecret && !budget.onlyMeasures && containsSecretInstance(value)) {
+          throw new CodecFailure('not marked, so its codec could store a secret unencrypted', '');
+        }
         if (sensitive) assertNoPlaceholder(typeof value === 'string' ? [value, encoded] : encoded);
         else if (sensitiveFields) assertNoPlaceholder(fieldValues(encoded, sensitiveFields));
         return encoded;
@@ -108,9 +118,17 @@ function pushError(settings: ArgumentSettings, error: unknown, value: unknown): 
       ? (invalid.advice ?? advice ?? ARG_ADVICE)
       : `Declare the constructor parameter as "${line} readonly ${property}", or pass plain data, such as an id.`;
   return new UnserializableJobException(
-    `${start}: ${property}${invalid.path} is ${invalid.problem}. ${fix}`,
+    `${start}: ${property}${invalid.path} is ${invalid.problem}. ${[fix, markAdviceFor(settings, value)].join(' ').trim()}`,
     revealsNothing ? { cause: error } : undefined,
   );
+}
+
+/** A plain copy of an instance, which other advice may lead to, has lost the marks of its class. */
+function markAdviceFor({ sensitive, markAdvice }: ArgumentSettings, value: unknown): string {
+  if (sensitive || !containsSecretInstance(value)) return '';
+  const fix =
+    markAdvice ?? 'mark the argument too, with @Sensitive() or with the option "sensitive" of defineJob()';
+  return `The value is or contains an instance of a class with a sensitive parameter, so ${fix}.`;
 }
 
 function rebuildError({ job, property, sensitive, changeAdvice }: ArgumentSettings, error: unknown): unknown {

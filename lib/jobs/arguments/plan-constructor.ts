@@ -7,14 +7,14 @@ import {
 } from '../constructor/constructor-shape.js';
 import { classChain, isNative, sourceOf } from '../constructor/syntax.js';
 import { EMITTED_TYPES, OPTIONAL_PARAMETERS, ownMetadataList } from '../metadata.js';
-import { parameterMarks } from './arg.decorator.js';
+import { parameterCodecs } from './arg.decorator.js';
 import { type ArgumentPlan, planArgument } from './argument-plan.js';
-import { builtInCodec, plainCodec } from './built-in-codecs.js';
+import { builtInCodec, type Codec, plainCodec } from './built-in-codecs.js';
+import { type Secrecy, secrecyOfArguments, type StoredParameter } from './sensitive-arguments.js';
+import { hasSecrets } from './sensitive-marks.js';
 import { isDataClass } from './tagged-codec.js';
 
-interface NamedParameter extends Pick<ParameterShape, 'hasDefault' | 'sources'> {
-  readonly property: string;
-}
+type NamedParameter = StoredParameter & Pick<ParameterShape, 'hasDefault'>;
 
 interface ClassSubject {
   /** Begins an error message, such as "Job class SendMail". */
@@ -25,6 +25,8 @@ interface ClassSubject {
   readonly job: string;
   /** What precedes each property in `undefinedArgs`, such as `payload.`. */
   readonly prefix: string;
+  /** The whole instance is sensitive, whatever its class marks. */
+  readonly isInSecret?: boolean;
 }
 
 /**
@@ -37,7 +39,9 @@ export function planConstructor(
   args: readonly string[] | null,
   subject: ClassSubject,
 ): readonly ArgumentPlan[] {
-  return namedParameters(target, args, subject).map((parameter) => planParameter(parameter, subject));
+  const parameters = namedParameters(target, args, subject);
+  const secrecyOf = secrecyOfArguments(target, parameters.length);
+  return parameters.map((parameter, index) => planParameter(parameter, secrecyOf(parameter, index), subject));
 }
 
 /** Returns the constructor's parameters with their properties, which come from `args` or else from the class's source. */
@@ -52,6 +56,7 @@ function namedParameters(
     if (problem !== null) throw new JobDeclarationException(`${subject.title}: @Job({ args }) ${problem}`);
     return args.map((property, index) => ({
       property,
+      isUnchanged: shape?.[index]?.property === property,
       hasDefault: shape?.[index]?.hasDefault ?? (shape === null && index >= target.length),
       sources: shape?.[index]?.sources ?? [{ owner: target, index }],
     }));
@@ -59,7 +64,7 @@ function namedParameters(
   if (shape === null) {
     throw new JobDeclarationException(
       `${subject.title}: the constructor cannot be read, because the class or a superclass is native code or was ` +
-        `compiled to ES5. ${advice([], subject)}`,
+        `compiled to ES5. ${advice(target, [], subject)}`,
     );
   }
   const problems = shape.flatMap(({ name, property, problem }, index) =>
@@ -68,22 +73,23 @@ function namedParameters(
   if (problems.length > 0) {
     throw new JobDeclarationException(
       `${subject.title}: the constructor's arguments cannot be read from an instance, because ` +
-        `${problems.join(', and ')}. ${advice(shape, subject)}`,
+        `${problems.join(', and ')}. ${advice(target, shape, subject)}`,
     );
   }
   const named = shape.filter((parameter) => parameter.property !== null);
   const repeated = firstRepeated(named.map(({ property }) => property));
-  if (repeated === undefined) return named;
+  if (repeated === undefined) return named.map((parameter) => ({ ...parameter, isUnchanged: true }));
   throw new JobDeclarationException(
     `${subject.title}: two constructor parameters are assigned to "${repeated}". Give each its own property.`,
   );
 }
 
-function advice(shape: readonly ParameterShape[], { isJob }: ClassSubject): string {
+function advice(target: Function, shape: readonly ParameterShape[], { isJob }: ClassSubject): string {
   const assign = 'Assign each parameter unchanged to one property, as in "readonly email: string"';
-  if (!isJob) return `${assign}.`;
+  const marks = hasSecrets(target) ? ' An argument that reaches a sensitive parameter stays sensitive.' : '';
+  if (!isJob) return `${assign}.${marks}`;
   const names = shape.map(({ property, name }, index) => `'${property ?? name ?? `property${index + 1}`}'`);
-  return `${assign}, or list the properties in order with @Job({ args: [${names.join(', ') || "'first', …"}] }).`;
+  return `${assign}, or list the properties in order with @Job({ args: [${names.join(', ') || "'first', …"}] }).${marks}`;
 }
 
 function argsProblem(target: Function, args: readonly string[], shape: ConstructorShape): string | null {
@@ -113,25 +119,29 @@ function mayHaveProperty(target: Function, name: string): boolean {
 
 function planParameter(
   { property, sources, hasDefault }: NamedParameter,
+  secrecy: Secrecy,
   subject: ClassSubject,
 ): ArgumentPlan {
-  const marks = sources.map(({ owner, index }) => parameterMarks(owner).get(index));
   const typed = sources.find(({ owner }) => Reflect.hasOwnMetadata(EMITTED_TYPES, owner));
   const type = typed && ownMetadataList(EMITTED_TYPES, typed.owner)[typed.index];
-  const codec = marks.find((mark) => mark?.codec)?.codec ?? builtInCodec(type);
+  const codec = declaredCodecOf(sources) ?? builtInCodec(type);
   return planArgument({
     job: subject.job,
     property,
     parameter: subject.prefix + property,
     codec: codec ?? plainCodec,
     type,
-    sensitive: marks.some((mark) => mark?.sensitive),
-    sensitiveFields: marks.find((mark) => mark?.sensitiveFields)?.sensitiveFields,
+    ...secrecy,
+    isInSecret: subject.isInSecret,
     optional:
       hasDefault ||
       sources.some(({ owner, index }) => ownMetadataList(OPTIONAL_PARAMETERS, owner).includes(index)),
     warning: codec === null && isClass(type) ? checkClassType(type, property, subject) : null,
   });
+}
+
+function declaredCodecOf(sources: ParameterShape['sources']): Codec | undefined {
+  return sources.map(({ owner, index }) => parameterCodecs(owner).get(index)).find(Boolean);
 }
 
 /** A plain object satisfies a class that has no methods, and can be pushed. So such a class gets only a warning. */

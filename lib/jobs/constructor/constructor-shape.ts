@@ -1,6 +1,6 @@
 import type { Class, FunctionExpression } from 'acorn';
 import { ConstructorWrites } from './constructor-writes.js';
-import { parameterName, parseClass } from './syntax.js';
+import { constructorOf, parameterName, parseClass } from './syntax.js';
 
 /** The property that holds a parameter's value, or a phrase that says why there is none. */
 type Assignment =
@@ -23,10 +23,7 @@ export function constructorShape(target: object): ConstructorShape {
   const node = parseClass(target);
   if (node === null) return target === Function.prototype || target === Object ? [] : null;
   const fields = fieldNames(node);
-  const method = node.body.body.find(
-    (member) => member.type === 'MethodDefinition' && member.kind === 'constructor',
-  );
-  const constructor = method?.type === 'MethodDefinition' ? method.value : null;
+  const constructor = constructorOf(node);
   const body = constructor === null ? new ConstructorWrites() : ConstructorWrites.of(constructor);
   const inherited = superShape(target, node);
   if (constructor === null || forwardsAllArguments(constructor, body)) {
@@ -67,7 +64,7 @@ function fieldNames(node: Class): readonly string[] {
 }
 
 /** Compilers emit `constructor(...args) { super(...args); … }` or `super(...arguments)` for a class with fields. */
-function forwardsAllArguments(
+export function forwardsAllArguments(
   { params }: FunctionExpression,
   { superArguments }: ConstructorWrites,
 ): boolean {

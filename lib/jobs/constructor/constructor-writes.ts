@@ -1,4 +1,5 @@
 import type { AnyNode, AssignmentExpression, CallExpression, Expression, FunctionExpression } from 'acorn';
+import { assignedTargets, childrenOf, declaredNames, ownPropertyName, stringValue } from './nodes.js';
 
 interface PropertyWrite {
   readonly property: string;
@@ -135,7 +136,7 @@ function definedValue({ callee, arguments: [, , given] }: CallExpression): Expre
   return DEFINE_HELPERS.has(name) && given?.type !== 'SpreadElement' ? given : undefined;
 }
 
-function calleeName(callee: AnyNode): string {
+export function calleeName(callee: AnyNode): string {
   if (callee.type === 'Identifier') return callee.name;
   // Bundlers emit `(0, helpers._define_property)(…)`, and SWC emits `_define_property._(…)`.
   if (callee.type === 'SequenceExpression') return calleeName(lastValue(callee));
@@ -181,54 +182,11 @@ function varNames(node: AnyNode): string[] {
   return [...own, ...childrenOf(node).flatMap(varNames)];
 }
 
-function declaredNames(pattern: AnyNode | null | undefined): string[] {
-  return assignedTargets(pattern).flatMap((target) => (target.type === 'Identifier' ? [target.name] : []));
-}
-
-/** Returns the property in `this.name`, `this['name']` or `this.#name`, and null for any other node. */
-function ownPropertyName(node: AnyNode): string | null {
-  if (node.type !== 'MemberExpression' || node.object.type !== 'ThisExpression') return null;
-  if (node.property.type === 'PrivateIdentifier') return `#${node.property.name}`;
-  if (!node.computed) return node.property.type === 'Identifier' ? node.property.name : null;
-  return stringValue(node.property);
-}
-
-function stringValue(node: AnyNode | undefined): string | null {
-  return node?.type === 'Literal' && typeof node.value === 'string' ? node.value : null;
-}
-
 /** The part of an expression that gives its value. For `(count(), x)` and `a = x`, it is `x`. */
 function lastValue(node: Expression): Expression {
   if (node.type === 'AssignmentExpression' && node.operator === '=') return lastValue(node.right);
   const last = node.type === 'SequenceExpression' ? node.expressions.at(-1) : undefined;
   return last === undefined ? node : lastValue(last);
-}
-
-/** The variables and member expressions that a pattern or a declaration assigns to. */
-function assignedTargets(node: AnyNode | null | undefined): AnyNode[] {
-  switch (node?.type) {
-    case 'VariableDeclaration':
-      return node.declarations.flatMap((declarator) => assignedTargets(declarator.id));
-    case 'ObjectPattern':
-      return node.properties.flatMap(assignedTargets);
-    case 'Property':
-      return assignedTargets(node.value);
-    case 'ArrayPattern':
-      return node.elements.flatMap(assignedTargets);
-    case 'AssignmentPattern':
-      return assignedTargets(node.left);
-    case 'RestElement':
-      return assignedTargets(node.argument);
-    default:
-      return node == null ? [] : [node];
-  }
-}
-
-/** The children of a node, in source order. */
-function childrenOf(node: AnyNode): AnyNode[] {
-  return Object.values(node)
-    .flat()
-    .filter((value): value is AnyNode => typeof (value as Partial<AnyNode> | null)?.type === 'string');
 }
 
 /** A variable that is used unchanged, or with a `??` fallback. */

@@ -1,4 +1,11 @@
-import { type Class, type Expression, type Options, parseExpressionAt, type Pattern } from 'acorn';
+import {
+  type Class,
+  type Expression,
+  type FunctionExpression,
+  type Options,
+  parseExpressionAt,
+  type Pattern,
+} from 'acorn';
 import { orUndefined } from '../../internal/or-undefined.js';
 
 /** The source text of a class or function as it runs: compiled, and perhaps bundled and minified. */
@@ -31,6 +38,13 @@ export function parseClass(target: object): Class | null {
   // A script may use names that are reserved in a module, and the other way round.
   const expression = parse(text, { ...options, sourceType: 'module' }) ?? parse(text, options);
   return expression?.type === 'ClassExpression' ? expression : null;
+}
+
+export function constructorOf(node: Class): FunctionExpression | null {
+  const method = node.body.body.find(
+    (member) => member.type === 'MethodDefinition' && member.kind === 'constructor',
+  );
+  return method?.type === 'MethodDefinition' ? method.value : null;
 }
 
 /** Returns no parameters if the method's source cannot be parsed. */
