@@ -158,5 +158,7 @@ export function retiredBeforeStart(stored: ChildOutcome | null, now: number): Ch
 
 export function forgotten(stored: ChildOutcome | null): ChildOutcome | null {
   if (stored === null || !(stored.mayReturn || stored.isRetired)) return null;
-  return { ...stored, isForgotten: true, result: undefined, exactResult: undefined };
+  // No handler will read the exact values, and they would keep their encryption key in use.
+  const error = stored.error && { ...stored.error, exact: undefined };
+  return { ...stored, isForgotten: true, error, result: undefined, exactResult: undefined };
 }
