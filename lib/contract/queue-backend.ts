@@ -2,6 +2,7 @@ import { settingsKey } from '../internal/settings-key.js';
 import type { Capabilities } from './capabilities.js';
 import type { ChunkRequest } from './chunk-turns.js';
 import type { RawHeader } from './envelope.js';
+import type { FailedJobsRetention } from './failed-jobs-retention.js';
 import type { FeatureOptions } from './feature-options.js';
 import type { Receipt, Settlement, SettleOutcome } from './settlement.js';
 import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
@@ -52,6 +53,12 @@ export interface QueueBackend {
    * @internal
    */
   readonly watchingWorkers?: Set<WatchingWorker>;
+  /**
+   * The option `failedJobs`, from which `doctor` tells how long a failed job needs its key.
+   *
+   * @internal
+   */
+  readonly failedJobsRetention?: FailedJobsRetention | null;
   /**
    * Returns the policy by which the server deletes jobs when it is full, or null. It asks the server once for each connect.
    *

@@ -98,9 +98,11 @@ test(
     });
     expect(findings.filter(({ message }) => message.includes(newId))).toMatchObject([
       { level: 'ok', message: expect.stringContaining('rotated') },
+      { level: 'ok', need: 'encrypts' },
     ]);
-    expect(findings.filter(({ message }) => message.includes(oldId))).toMatchObject([
+    expect(findings.filter(({ level, message }) => level !== 'ok' && message.includes(oldId))).toMatchObject([
       { level: 'warning', message: expect.stringContaining('yearly') },
+      { level: 'warning', need: 'missing', message: expect.stringContaining('rotated') },
       { level: 'problem', queue: 'default' },
     ]);
     expect(rotated.logs.find(({ event }) => event === 'worker.started')).toMatchObject({ keyIds: [newId] });

@@ -40,6 +40,9 @@ export const NOT_RUN: Record<string, string[]> = {
     'publicGrants',
     'schemaAccess',
     'lua/refusedCommands',
+    'lua/state/scan',
+    'state/nextKind',
+    'state/scan',
   ],
   'It checks the server for a diagnosis, and reads catalogs or a fixed number of rows.': [
     'writeAccess',

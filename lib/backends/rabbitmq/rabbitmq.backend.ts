@@ -9,6 +9,7 @@ import {
   type FailedJobsBackend,
   type FailedJobsPage,
   type FailedJobsQuery,
+  type FailedJobsRetention,
   type Finding,
   type LocatedBackend,
   type Location,
@@ -56,6 +57,7 @@ export class RabbitMqBackend
 {
   readonly driver = 'rabbitmq';
   readonly capabilities: Capabilities;
+  readonly failedJobsRetention: FailedJobsRetention | null;
   readonly whyNot: NonNullable<QueueBackend['whyNot']>;
   readonly onPruned = new Set<(body: Buffer) => void>();
   readonly #publishing: Connection;
@@ -73,6 +75,7 @@ export class RabbitMqBackend
 
   constructor(settings: RabbitMqSettings, warn: (message: string) => void) {
     this.capabilities = rabbitMqCapabilities(settings);
+    this.failedJobsRetention = settings.failedJobs;
     this.whyNot = whyNot(settings);
     this.#publishing = new Connection(settings, warn);
     this.#receiving = new Connection(settings, warn);

@@ -17,7 +17,7 @@ import {
   SchemaOutdatedException,
 } from '../../contract/index.js';
 import { DeadlineExceeded, within } from '../../internal/deadline.js';
-import { SECONDS } from '../../module/configuration/option.js';
+import { SECONDS, SWITCH } from '../../module/configuration/option.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { checkOtherTables } from '../locations.js';
@@ -53,8 +53,13 @@ export const doctorCommand = command({
       summary: 'How many seconds to wait for a worker to fetch a job.',
       default: 2,
     },
+    fullScan: {
+      ...SWITCH,
+      flag: 'full-scan',
+      summary: 'Read all stored jobs and records to find the encryption keys that they need.',
+    },
   },
-  async run({ queues, waitedSeconds, observeSeconds }, { terminal, connections }) {
+  async run({ queues, waitedSeconds, observeSeconds, fullScan }, { terminal, connections, stop }) {
     const warnings: string[] = [];
     const warn = (message: string): void => void warnings.push(message);
     const queue = await connections.openJobs(undefined, warn);
@@ -104,11 +109,11 @@ export const doctorCommand = command({
           warnOfSimilarQueues(queue, queues, terminal).then(() => []),
         );
         await add('bullmq', checkBullmq(queue, queues));
-        // An outage of the state store is listed already.
-        await add(
-          'encryption',
-          checkEncryption(connection).catch(() => []),
-        );
+        // It would wait for a locked table. A full scan has no time limit, so each of its requests has one.
+        if (!skipped)
+          findings.push(
+            ...(await checkEncryption(connection, { queues: queues ?? [], isFull: fullScan, stop })),
+          );
       }
       const found = await findingsOf(connection, { queues, waitedSeconds, observeSeconds }, { servers });
       // An outage of the state store is listed already.

@@ -1,5 +1,12 @@
 // How records and their index entries are written as text. scripts/state/parts/record.lua describes the format.
-import type { StatePlace, StatePut, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
+import type {
+  ScannedRecord,
+  StatePlace,
+  StatePut,
+  StateRecord,
+  StateTime,
+  StateWrite,
+} from '../../../contract/index.js';
 
 const HEADER = /^\d*\n(\d*)\n(\d+)\n([^\n]*)\n([^\n]+)\n/;
 
@@ -43,6 +50,21 @@ export function recordOf(name: string, stored: unknown, now: number, place?: str
   if ((expires !== '' && Number(expires) <= now) || (place !== undefined && place !== storedPlace))
     return null;
   return { name, version, value: text.slice(header.length), updatedAt: Number(updatedAt) };
+}
+
+/** Returns null for a record that is malformed or expired. */
+export function scannedRecordOf(field: string, stored: unknown, now: number): ScannedRecord | null {
+  const text = String(stored);
+  const record = recordOf(nameIn(field), text, now);
+  if (record === null) return null;
+  const [, expires, , place = ''] = HEADER.exec(text) ?? [];
+  return {
+    kind: field.slice(0, field.indexOf('\t')),
+    name: record.name,
+    value: record.value,
+    expiresAt: expires ? Number(expires) : null,
+    group: place === '' ? null : place.slice(0, place.lastIndexOf('\t')),
+  };
 }
 
 /** The end of an entry of the `listed` index, after its kind and group. */

@@ -11,7 +11,7 @@ type ScriptName = keyof typeof STATE_SCRIPTS;
 type ShardKey = (typeof STATE_SCRIPTS.write.keys)[number];
 
 /** Their hash tags fall into the four quarters of a cluster's slots. The list is part of the stored format. */
-const SHARDS = [0, 1, 2, 3] as const;
+export const SHARDS = [0, 1, 2, 3] as const;
 
 /** What a script returned for one shard, and the time on the shard's server. */
 export interface ShardReply<Reply> {

@@ -34,6 +34,18 @@ where kind = :kind and kinetis_is_given(list_group) and (expires_at is null or e
 order by list_group, list_position, name
 limit :limit;
 
+-- name: nextKind
+-- Returns the kind that follows a kind, or no row.
+select kind from kinetis_queue_state_records where kind > :kind order by kind limit 1;
+
+-- name: scan
+-- Returns the records of a kind that follow a name, in order. Leaving out the expired ones here would make a page's cost unbounded.
+select name, version, value, updated_at, expires_at, list_group, kinetis_now() as now
+from kinetis_queue_state_records /*if mysql: force index (primary) */
+where kind = :kind and name > :name
+order by name
+limit :limit;
+
 -- name: findNames
 -- Returns those of the names that have a record. Some clients of MySQL cannot read a binary collation as text.
 -- On PostgreSQL, `xmax` leaves out a row that an old snapshot shows although another transaction has deleted it.
