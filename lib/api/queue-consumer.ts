@@ -5,7 +5,7 @@ import {
   QueuedJob,
 } from '../contract/index.js';
 import { isLocked, MISSING_KEY_DELAY_SECONDS, whyLocked } from '../encryption/index.js';
-import { secretsOf } from '../jobs/index.js';
+import { Secrets } from '../jobs/index.js';
 import type { DelayOption, QueueConnection, ReserveResult } from '../queue/index.js';
 import { SIGNAL_OPTION } from '../state/index.js';
 import type { Queue } from './queue.js';
@@ -78,8 +78,8 @@ export class QueueConsumer {
     const { settler, registry } = this.#connection;
     // The stored error must not reveal what the stored job hides.
     const secrets = hasEncryptedArguments(job.body)
-      ? secretsOf(registry?.().find(job.class) ?? null, job.args)
-      : [];
+      ? Secrets.of(registry?.().find(job.class) ?? null, job.args)
+      : undefined;
     return settler.fail(job, error, 'fatal', secrets);
   }
 

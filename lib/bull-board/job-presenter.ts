@@ -4,8 +4,13 @@ import { ENCRYPTED, type JobBody } from '../contract/index.js';
 import { isLocked } from '../encryption/index.js';
 import { entryOf } from '../features/outbox/index.js';
 import type { JobStatus } from '../features/tracking/index.js';
-import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
-import { redactor } from '../queue/index.js';
+import {
+  hideUsualNames,
+  type JobDefinition,
+  type JobRegistry,
+  redactArguments,
+  Secrets,
+} from '../jobs/index.js';
 import { truncate, truncateText } from '../queue/truncate.js';
 import type { StoredJob } from './board-queue.js';
 
@@ -77,7 +82,7 @@ export class JobPresenter {
       data: '(not stored with the status)',
       opts: { state, ...(reason === '' || isFailed ? {} : { error: reason }) },
       progress: this.#progress(status),
-      returnvalue: truncate(result, this.#maxTextLength),
+      returnvalue: this.#shown(result),
       failedReason: isFailed ? reason : '',
       stacktrace: isFailed ? [reason] : [],
     };
@@ -101,7 +106,11 @@ export class JobPresenter {
 
   /** Bull Board draws a number as a percentage. */
   #progress(status: JobStatus | undefined): QueueJobJson['progress'] {
-    return truncate(status?.progress, this.#maxTextLength) ?? 0;
+    return this.#shown(status?.progress) ?? 0;
+  }
+
+  #shown(value: unknown): ReturnType<typeof truncate> {
+    return truncate(hideUsualNames(value), this.#maxTextLength);
   }
 
   #options(stored: StoredJob, definition: JobDefinition | null): Record<string, unknown> {
@@ -126,7 +135,7 @@ export class JobPresenter {
               'Not registered in this application, so all arguments are redacted. Add it to provideJobs(…).',
           }
         : {}),
-      ...(this.#showMetadata ? { metadata: truncate(job.metadata, this.#maxTextLength) } : {}),
+      ...(this.#showMetadata ? { metadata: this.#shown(job.metadata) } : {}),
     };
   }
 
@@ -151,7 +160,7 @@ export class JobPresenter {
       const advice = status === undefined ? ' To see such errors here, set `track: true` on the job.' : '';
       return [`Attempt ${job.attempts - 1} failed or was interrupted. See the worker's log.${advice}`];
     }
-    const redact = redactor(secretsOf(definition, job.args));
+    const redact = Secrets.of(definition, job.args).forDisplay;
     const { name, message } = status.error;
     return [truncateText(`${redact(name)}: ${redact(message)}`, this.#maxTextLength)];
   }
@@ -159,7 +168,7 @@ export class JobPresenter {
   #failure({ job, failure, failedAt }: FailedJob, definition: JobDefinition | null) {
     const { cause, error, message, stack } = failure;
     // The worker redacted the failure when it stored it, but an argument may have been marked as sensitive since then.
-    const redact = redactor(secretsOf(definition, job?.args ?? {}));
+    const redact = Secrets.of(definition, job?.args ?? {}).forDisplay;
     const failedReason = truncateText(`${redact(error)}: ${redact(message)}`, this.#maxTextLength);
     const shownStack =
       stack === null ? failedReason : truncateText(redact(stack), this.#maxTextLength * STACK_FACTOR);

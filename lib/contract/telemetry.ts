@@ -44,8 +44,8 @@ export interface DeliveryOutcome {
   readonly cancelled?: boolean;
   /** How much of the span the job spent waiting for the other jobs of its chunk, or for a new child process. */
   readonly chunkWaitMs?: number;
-  /** The strings in `@Sensitive()` arguments. They must not appear in a recorded error. */
-  secrets(): readonly string[];
+  /** Removes the job's secrets from a text. A recorded error must pass through it. */
+  readonly redact: (text: string) => string;
 }
 
 /** The span of a delivery. */

@@ -12,11 +12,16 @@ import {
   type WireObject,
   type WireValue,
 } from '../contract/index.js';
-import type { ArgumentPlan } from '../jobs/arguments/argument-plan.js';
-import { withDecryptedSecrets } from '../jobs/arguments/redact.js';
-import { TAG } from '../jobs/arguments/tagged-codec.js';
-import { isWireObject, putOwn } from '../jobs/arguments/wire-value.js';
-import type { JobDefinition } from '../jobs/index.js';
+import { isWireObject, type Path } from '../jobs/arguments/wire-value.js';
+import {
+  isNameOf,
+  type JobDefinition,
+  markedValues,
+  runningJob,
+  withEncryptedPaths,
+  withProducersMarks,
+  withValuesAt,
+} from '../jobs/index.js';
 import {
   type Ciphertext,
   type DecryptionError,
@@ -27,26 +32,24 @@ import {
   tryDecrypt,
 } from './keyring.js';
 
-type Path = readonly string[];
-
-interface SensitiveValue {
-  readonly path: Path;
-  readonly value: WireValue;
-}
-
 /** A job with steps always gets the entry, so that no worker without a key stores the values of its steps. */
 export function encryptArguments(keyring: Keyring, definition: JobDefinition, args: WireObject): WireObject {
   if (!keyring.encrypts) return args;
-  const found = sensitiveArguments(definition.args, args);
+  // A job that pushes itself again must encrypt what its producer did, even if its class lacks the marks.
+  const running = runningJob()?.job;
+  const isAgain = running !== undefined && isNameOf(definition, running.class);
+  const found = markedValues(
+    isAgain ? withProducersMarks(definition.args, running.args) : definition.args,
+    args,
+  );
   if (found.length === 0 && definition.steps === undefined) return args;
   const paths = found.map(({ path }) => path);
   const values = keyring.encrypt(
     purposeOf(paths),
     found.map(({ value }) => value),
   );
-  const stored = { ...args, [ENCRYPTED_ARGUMENT]: { paths, values } };
-  for (const path of paths) setValue(stored, path, ENCRYPTED);
-  return stored;
+  const placeholders = paths.map((path) => ({ path, value: ENCRYPTED }));
+  return withValuesAt({ ...args, [ENCRYPTED_ARGUMENT]: { paths, values } }, placeholders) as WireObject;
 }
 
 /** Returns the exact arguments. If they cannot be decrypted, it returns them locked, with `[encrypted]` for each sensitive value. */
@@ -87,7 +90,7 @@ export function keyIdOfArguments(stored: WireObject): string | undefined {
 
 /** Whether a push with a key would have encrypted one of these stored arguments, but none is encrypted. */
 export function hasPlainSecrets({ args: plans }: JobDefinition, stored: WireObject): boolean {
-  return stored[ENCRYPTED_ARGUMENT] === undefined && sensitiveArguments(plans, stored).length > 0;
+  return stored[ENCRYPTED_ARGUMENT] === undefined && markedValues(plans, stored).length > 0;
 }
 
 function decryptArguments(keyring: Keyring, stored: WireObject): WireObject {
@@ -96,48 +99,10 @@ function decryptArguments(keyring: Keyring, stored: WireObject): WireObject {
   if (typeof values !== 'string') throw decryptionFailed();
   // The paths need no check, because they are part of the associated data.
   const plain = keyring.decrypt<WireValue[]>(purposeOf(paths), values);
-  paths.forEach((path, index) => setValue(args, path, plain[index] as WireValue));
-  return withDecryptedSecrets(args, plain);
+  const decrypted = paths.map((path, index) => ({ path, value: plain[index] as WireValue }));
+  return withEncryptedPaths(withValuesAt(args, decrypted) as WireObject, paths);
 }
 
 function purposeOf(paths: readonly Path[]): string {
   return `arguments ${JSON.stringify(paths)}`;
-}
-
-/** Changes only `copy` itself. The objects inside it are shared with the original, so they are copied on the way. */
-function setValue(copy: Record<string, WireValue>, [name, ...rest]: Path, value: WireValue): WireObject {
-  const key = name as string;
-  const inner = copy[key];
-  putOwn(
-    copy,
-    key,
-    rest.length === 0 ? value : setValue(isWireObject(inner) ? { ...inner } : {}, rest, value),
-  );
-  return copy;
-}
-
-/** Finds the values that `redactArguments()` hides because they are marked. */
-function sensitiveArguments(
-  plans: readonly ArgumentPlan[],
-  args: WireObject,
-  above: Path = [],
-): SensitiveValue[] {
-  const found: SensitiveValue[] = [];
-  for (const { property, sensitive, sensitiveFields, parts } of plans) {
-    if (!(sensitive || sensitiveFields || parts) || !Object.hasOwn(args, property)) continue;
-    const [path, value] = [[...above, property], args[property] as WireValue];
-    if (sensitive) found.push({ path, value });
-    else if (sensitiveFields) found.push(...sensitiveFieldsOf(value, sensitiveFields, path));
-    else if (parts && isWireObject(value)) found.push(...sensitiveArguments(parts, value, path));
-  }
-  return found;
-}
-
-/** A value that is not an object has an unexpected shape, so all of it counts. A tag wraps the object that has the fields. */
-function sensitiveFieldsOf(value: WireValue, fields: readonly string[], path: Path): SensitiveValue[] {
-  if (!isWireObject(value)) return [{ path, value }];
-  return Object.entries(value).flatMap(([key, field]) => {
-    if (fields.includes(key)) return { path: [...path, key], value: field };
-    return TAG.test(key) ? sensitiveFieldsOf(field, fields, [...path, key]) : [];
-  });
 }

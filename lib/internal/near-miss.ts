@@ -1,7 +1,7 @@
-/** The known word that was probably meant: at most two letters wrong, missing, added or swapped. */
-export function nearMiss(word: string, known: Iterable<string>): string | null {
+/** The known word that was probably meant: at most `maxEdits` letters wrong, missing, added or swapped. */
+export function nearMiss(word: string, known: Iterable<string>, maxEdits = 2): string | null {
   let best: string | null = null;
-  let least = 3;
+  let least = maxEdits + 1;
   for (const candidate of known) {
     const distance = editDistance(word, candidate, least);
     if (distance > 0 && distance < least && distance < candidate.length / 2) {

@@ -1,10 +1,14 @@
 import * as v from 'valibot';
 import { type GroupName, JobDeclarationException } from '../contract/index.js';
+import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, must, parseOptions } from '../internal/options.js';
+import { orUndefined } from '../internal/or-undefined.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
 import { planArgument } from './arguments/argument-plan.js';
 import { isSchema, schemaCodec, type StandardSchema } from './arguments/custom-codecs.js';
+import { partsOfField } from './arguments/marked-values.js';
 import { taggedCodec } from './arguments/tagged-codec.js';
+import { isPlainObject } from './arguments/wire-value.js';
 import { jobOptions } from './bullmq-advice.js';
 import { constructorShape } from './constructor/constructor-shape.js';
 import {
@@ -26,12 +30,19 @@ import {
 import { ownMethodsOf } from './job.decorator.js';
 import { rememberSettings } from './parent-options.js';
 
+/** The fields whose values can have fields. */
+type NestedIn<Data> = {
+  [Key in keyof Data & string]: NonNullable<Data[Key]> extends string | number | boolean | bigint
+    ? never
+    : Key;
+}[keyof Data & string];
+
 type FieldOf<Data> = unknown extends Data
   ? string
   : Data extends readonly unknown[]
     ? never
     : Data extends object
-      ? keyof Data & string
+      ? (keyof Data & string) | `${NestedIn<Data>}.${string}`
       : never;
 
 /**
@@ -47,7 +58,10 @@ export interface DefineJobOptions<Data = unknown, Input = Data> extends Omit<
   readonly backoff?: Backoff<DefinedJob<Data>>;
   /** Returns the group of a job when it is pushed, such as its tenant, or null or undefined for none. */
   readonly group?: (job: DefinedJob<Input>) => GroupName | undefined;
-  /** The fields of `data` that logs, events and the dashboard show as `[redacted]` and that `encryption` encrypts, or true for all of it. */
+  /**
+   * The fields of `data` that logs, events and the dashboard show as `[redacted]` and that `encryption` encrypts, or true for all
+   * of it. Write a nested field as `card.number`.
+   */
   readonly sensitive?: boolean | readonly FieldOf<Input>[];
 }
 
@@ -113,6 +127,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
       `defineJob("${name}"): schema is undefined, probably because of a circular import. Move it to a separate file.`,
     );
   }
+  if (Array.isArray(sensitive)) assertDeclared(name, sensitive, schema);
   const marks = {
     codec: schema === undefined ? DATA_CODEC : schemaCodec(schema, DATA_CODEC, true),
     sensitive: sensitive === true,
@@ -151,6 +166,22 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
     return define(subclass);
   });
   return base;
+}
+
+/** Only an object schema of Zod or Valibot lists its fields. Without one, a field that a job lacks may be optional. */
+function assertDeclared(job: string, fields: readonly string[], schema: StandardSchema | undefined): void {
+  // A recursive schema may refer to one that does not exist yet.
+  const entries: unknown = orUndefined(() => Object(schema).shape ?? Object(schema).entries);
+  if (!isPlainObject(entries)) return;
+  const known = Object.keys(entries);
+  const unknown = fields.find(
+    (field) => ![field, partsOfField(field)[0]].some((key) => known.includes(key ?? '')),
+  );
+  if (unknown === undefined) return;
+  throw new JobDeclarationException(
+    `defineJob("${job}"): sensitive names "${unknown}", but the schema has no such field.${didYouMean(unknown, known)} Correct the ` +
+      'name, write a nested field as "card.number", or add the field to the schema.',
+  );
 }
 
 /** A worker calls the constructor with the stored data. */

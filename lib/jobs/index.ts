@@ -1,6 +1,7 @@
 export * from './arguments/arg.decorator.js';
 export type { ArgCodec, StandardSchema } from './arguments/custom-codecs.js';
 export { assertNoLostField } from './arguments/lost-fields.js';
+export * from './arguments/marked-values.js';
 export * from './arguments/redact.js';
 export * from './arguments/serialize.js';
 export * from './arguments/size-budget.js';
@@ -19,4 +20,7 @@ export * from './job-relatives.js';
 export * from './job-steps.js';
 export * from './job.decorator.js';
 export * from './observables.js';
+export * from './secrets/running-job.js';
+export * from './secrets/secrets.js';
+export { hideUsualNames } from './secrets/usual-names.js';
 export type * from './test-doubles.js';

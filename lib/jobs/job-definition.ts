@@ -255,10 +255,6 @@ export function uniqueKeyOf(job: PushableJob): string | null {
   return parseArgument(`${jobDefinitionOf(job).target.name}.uniqueKey()`, UNIQUE_KEY, key);
 }
 
-export function hasSensitiveArgs({ args }: JobDefinition): boolean {
-  return args.some((plan) => plan.sensitive || plan.sensitiveFields || plan.parts);
-}
-
 /** Returns the result of the job's `group` function, or null if it has none. Throws if the result is invalid. */
 export function groupOf({ name, group }: JobDefinition, job: PushableJob): string | null {
   if (group === undefined) return null;

@@ -1,4 +1,3 @@
-import { inspect } from 'node:util';
 import {
   type Failure,
   type FailureCause,
@@ -9,7 +8,7 @@ import {
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { CAUSE } from '../internal/format.js';
 import { orUndefined } from '../internal/or-undefined.js';
-import { REDACTED } from '../jobs/index.js';
+import { type Redact, type Secrets, UNREDACTED } from '../jobs/index.js';
 
 /** The limits of a stored error, in characters. */
 const MAX_NAME_LENGTH = 256;
@@ -25,8 +24,7 @@ const MAX_BIGINT_BITS = 16_384;
  * Returns the stored form of an error: text that any database accepts, cut to a bounded length, with `[redacted]` in
  * place of each secret. Never throws.
  */
-export function failureOf(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
-  const redact = redactor(secrets);
+export function failureOf(error: unknown, cause: FailureCause, redact = UNREDACTED): Failure {
   const clean = (text: string, maxLength: number): string => cleanText(text, maxLength, redact);
   try {
     const message = messageOfThrown(error, (text) => clean(text, MAX_MESSAGE_LENGTH));
@@ -46,14 +44,14 @@ export function failureOf(error: unknown, cause: FailureCause, secrets: readonly
 }
 
 /** Redacts a text and then shortens it, because a secret that was cut in two would not be found. */
-export function cleanText(text: string, maxLength: number, redact: (text: string) => string): string {
+export function cleanText(text: string, maxLength: number, redact: Redact): string {
   if (text.length > MAX_READ_LENGTH) return `(a string of length ${text.length})`;
   return storable(redact(text), maxLength);
 }
 
 /** The name and the message of `failureOf()`, for a record of the state store. */
-export function summaryOf(thrown: unknown, secrets?: readonly string[]): { name: string; message: string } {
-  const { error: name, message } = failureOf(thrown, 'fatal', secrets);
+export function summaryOf(thrown: unknown, secrets?: Secrets): { name: string; message: string } {
+  const { error: name, message } = failureOf(thrown, 'fatal', secrets?.forStorage);
   return { name, message };
 }
 
@@ -77,83 +75,6 @@ export function asError(error: unknown): Error {
 export function errorText(error: unknown): { readonly message: string; readonly stack: string | undefined } {
   const { error: name, message, stack } = failureOf(error, 'fatal');
   return { message: message || name, stack: stack ?? undefined };
-}
-
-/** A shorter secret is hidden only as a whole value, because it is also a part of ordinary words and numbers. */
-const MIN_PART_LENGTH = 4;
-const SHORT_VALUE = /^.{3}$|(?<=[='"]|":|: )\w{3}\b/g;
-
-/** Returns a function that puts `[redacted]` in place of each secret. */
-export function redactor(secrets: readonly string[]): (text: string) => string {
-  if (secrets.length === 0) return (text) => text;
-  const short = new Set(secrets.filter(({ length }) => length < MIN_PART_LENGTH));
-  const hideParts = partRedactor(spellingsOf(secrets));
-  const hideShort = (value: string): string => (short.has(value) ? REDACTED : value);
-  const hide = (text: string): string =>
-    short.size === 0 ? hideParts(text) : hideParts(text).replace(SHORT_VALUE, hideShort);
-  return (text) => {
-    const shown = hide(text);
-    // Each URL encoder escapes other characters, so a text is shown decoded if that reveals another secret.
-    const plain = decoded(shown);
-    return plain === shown || hide(plain) === plain ? shown : hide(plain);
-  };
-}
-
-/** Undoes URL and form encoding, also if it is nested, and joins the lines into which `inspect()` splits a string. */
-function decoded(text: string): string {
-  if (!/[%+]/.test(text)) return text;
-  return text
-    .replaceAll(/\\n['"`] \+\n *['"`]/g, '\\n')
-    .replaceAll(/%(?:25)+/g, '%')
-    .replaceAll(/(?:%[\da-f][\da-f])+/gi, (bytes) => Buffer.from(bytes.replaceAll('%', ''), 'hex').toString())
-    .replaceAll('+', ' ');
-}
-
-function partRedactor(spellings: readonly string[]): (text: string) => string {
-  const numbers = new Set(spellings.filter((spelling) => /^[-\d.]+$/.test(spelling)));
-  const words = spellings.filter((spelling) => !numbers.has(spelling));
-  const hideWords = (text: string): string =>
-    words.reduce((rest, word) => rest.replaceAll(word, REDACTED), text);
-  if (numbers.size === 0) return hideWords;
-  const hideNumbers = numberRedactor(numbers);
-  return (text) => hideWords(text).replace(/[-\d.]+/g, hideNumbers);
-}
-
-/** One value can have thousands of numbers, so a text is not searched for each of them. */
-function numberRedactor(numbers: ReadonlySet<string>): (digits: string) => string {
-  const lengths = [...new Set([...numbers].map(({ length }) => length))];
-  return (digits) => {
-    let shown = '';
-    for (let at = 0; at < digits.length;) {
-      const found = lengths.find((length) => numbers.has(digits.slice(at, at + length)));
-      shown += found === undefined ? digits[at] : REDACTED;
-      at += found ?? 1;
-    }
-    return shown;
-  };
-}
-
-/** Returns the secrets in plain, escaped and URL form. The longest comes first, because one may contain another. */
-function spellingsOf(secrets: readonly string[]): readonly string[] {
-  const spellings = new Set(secrets);
-  for (const secret of secrets) {
-    if (!/[^\w.-]/.test(secret)) continue;
-    spellings.add(encodeURIComponent(secret.toWellFormed())).add(encodeURI(secret.toWellFormed()));
-    spellings.add(String(new URLSearchParams([['', secret]])).slice(1));
-    for (const form of escapedForms(secret)) spellings.add(form).add(decoded(form));
-  }
-  return [...spellings].filter(({ length }) => length >= MIN_PART_LENGTH).sort((a, b) => b.length - a.length);
-}
-
-/** As JSON, `inspect()` and SQL write a string, also one that is already JSON. */
-function escapedForms(secret: string): readonly string[] {
-  if (!/['"\\\p{C}]/u.test(secret)) return [secret];
-  return [secret, JSON.stringify(secret).slice(1, -1)].flatMap((text) => {
-    // With the other two quotes in a string, inspect() has to escape its apostrophes.
-    const inspected = inspect(`${text}"\``, { breakLength: Infinity, maxStringLength: null }).slice(1, -3);
-    const json = JSON.stringify(text).slice(1, -1);
-    return [text, json, inspected, inspected.replaceAll("\\'", "'"), text.replaceAll("'", "''")];
-  });
 }
 
 /** Databases reject NUL and lone surrogates, and recording a failure must never fail because of its text. */

@@ -4,8 +4,14 @@ import { decryptResult, encryptResult, type Keyring, NO_KEYS, RESULT } from '../
 import { dateCodec } from '../jobs/arguments/built-in-codecs.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
 import { InvalidValue, toWireValue, type WireFormat } from '../jobs/arguments/wire-value.js';
-import { BudgetExceeded, REDACTED, SizeBudget } from '../jobs/index.js';
-import { redactor } from './failure-of.js';
+import {
+  BudgetExceeded,
+  type Redact,
+  REDACTED,
+  type Secrets,
+  SizeBudget,
+  UNREDACTED,
+} from '../jobs/index.js';
 
 /** The limits in bytes of JSON. Progress is smaller, because every poll of a running job reads it. */
 const MAX_BYTES = { result: 256 * 1_024, progress: 16 * 1_024 } as const;
@@ -22,8 +28,6 @@ const ADVICE = {
 const JSON_DATA: WireFormat = { tagger: null, repairsText: true };
 const PROGRESS: WireFormat = { tagger: isoTextOf, repairsText: true };
 const EXACT = taggedCodec([], true);
-
-export type Redact = (text: string) => string;
 
 /** Stands for what a handler returned, if that is already in its stored form. It must not be redacted a second time. */
 export class EarlierResult {
@@ -60,7 +64,7 @@ export function storedProgress(job: string, value: unknown, redact: Redact): Wir
 export function storedResult(
   job: string,
   value: unknown,
-  secrets: () => readonly string[],
+  secrets?: Secrets,
   keyring = NO_KEYS,
 ): StoredResult {
   if (UnstorableResult.is(value)) throw value.error;
@@ -71,18 +75,18 @@ export function storedResult(
     const limit = MAX_BYTES.result;
     const exactOf = (given: unknown): WireValue =>
       withinLimit(EXACT.encode(given, new SizeBudget(limit), []), limit);
-    const found = secrets();
+    const redact = secrets === undefined || secrets.isEmpty ? UNREDACTED : secrets.forStorage;
     const plain = asJsonData(value);
     if (plain === undefined) {
       const exactResult = exactOf(value);
-      const shownWith = (redact: Redact): WireValue => displayed(EXACT.decode(exactResult, []), redact);
-      const stored = { result: withinLimit(shownWith(redactor(found)), limit), exactResult };
-      const mayHoldSecret = keyring.encrypts && found.length > 0;
-      return mayHoldSecret && !isDeepStrictEqual(stored.result, shownWith(String))
+      const shownWith = (hide: Redact): WireValue => displayed(EXACT.decode(exactResult, []), hide);
+      const stored = { result: withinLimit(shownWith(redact), limit), exactResult };
+      const mayHoldSecret = keyring.encrypts && redact !== UNREDACTED;
+      return mayHoldSecret && !isDeepStrictEqual(stored.result, shownWith(UNREDACTED))
         ? encrypted(keyring, stored)
         : stored;
     }
-    const result = found.length === 0 ? plain : displayed(plain, redactor(found));
+    const result = redact === UNREDACTED ? plain : displayed(plain, redact);
     const text = result === plain ? null : JSON.stringify(result);
     if (text === null || text === JSON.stringify(plain)) return { result: withinLimit(plain, limit) };
     // `[redacted]` can be longer than the secret, which must not cost a value that fits.
@@ -102,14 +106,22 @@ function encrypted(keyring: Keyring, stored: StoredResult): StoredResult {
 }
 
 /**
- * Returns what the handler returned.
+ * Returns what the handler returned. If a job gets it, pass that job's secrets as `receiver`, which gain those of the result.
  *
  * @throws UnserializableResultException, MissingEncryptionKeyException or DecryptionFailedException
  */
-export function exactResultOf(job: string, stored: StoredResult, keyring = NO_KEYS): unknown {
+export function exactResultOf(
+  job: string,
+  stored: StoredResult,
+  keyring = NO_KEYS,
+  receiver?: Secrets,
+): unknown {
   const { result, exactResult } = decryptResult(keyring, RESULT, stored);
   try {
-    return exactResult === undefined ? result : EXACT.decode(exactResult, []);
+    if (exactResult === undefined) return result;
+    const exact = EXACT.decode(exactResult, []);
+    receiver?.receiveResult(exact, result);
+    return exact;
   } catch {
     throw new UnserializableResultException(
       `The stored result of job ${job} cannot be read. Check whether another program writes to the state store.`,

@@ -20,6 +20,7 @@ import {
   SECONDS_OPTION,
 } from '../contract/index.js';
 import { strictOptions } from '../internal/options.js';
+import type { Secrets } from '../jobs/index.js';
 import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
 import type { Verdict } from './feature.js';
@@ -52,7 +53,7 @@ export class Settler {
   }
 
   /** Translates a verdict for the backend. `secrets` are removed from a stored error. */
-  settlementOf(job: QueuedJob, verdict: Verdict, secrets?: readonly string[]): Settlement {
+  settlementOf(job: QueuedJob, verdict: Verdict, secrets?: Secrets): Settlement {
     const { handle: receipt, header } = job;
     switch (verdict.action) {
       case 'succeed':
@@ -74,7 +75,11 @@ export class Settler {
         return { operation: 'defer', receipt, changes, delaySeconds: verdict.delaySeconds };
       }
       case 'fail':
-        return { operation: 'fail', receipt, failure: failureOf(verdict.error, verdict.cause, secrets) };
+        return {
+          operation: 'fail',
+          receipt,
+          failure: failureOf(verdict.error, verdict.cause, secrets?.forStorage),
+        };
     }
   }
 
@@ -125,7 +130,7 @@ export class Settler {
     job: QueuedJob,
     error: unknown,
     cause: FailureCause = 'fatal',
-    secrets?: readonly string[],
+    secrets?: Secrets,
   ): Promise<void> {
     await this.#settle(job, this.settlementOf(job, { action: 'fail', error, cause }, secrets));
   }

@@ -148,7 +148,7 @@ export function startJobSpan(
       span.setAttribute(OUTCOME, jobOutcome(outcome));
       if (outcome.cause !== null) span.setAttribute('kinetis_queue.failure.cause', outcome.cause);
       if (isFailure) failSpan(span, error);
-      if (outcome.jobFailed && recordExceptions) recordException(span, error, outcome.secrets());
+      if (outcome.jobFailed && recordExceptions) recordException(span, error, outcome.redact);
       span.end();
 
       const attributes = {
@@ -207,8 +207,8 @@ function batchAttributes({ body: { batch } }: QueuedJob): Attributes {
   };
 }
 
-function recordException(span: Span, error: unknown, secrets: readonly string[]): void {
-  const { message, stack } = failureOf(error, 'fatal', secrets);
+function recordException(span: Span, error: unknown, redact: DeliveryOutcome['redact']): void {
+  const { message, stack } = failureOf(error, 'fatal', redact);
   span.recordException({ name: errorTypeOf(error), message, ...(stack === null ? {} : { stack }) });
   span.setStatus({ code: SpanStatusCode.ERROR, message });
 }

@@ -9,5 +9,5 @@ export { parentChannel } from './isolation/protocol.js';
 export { callForChild, forwardToWorker } from './isolation/shared-memory.js';
 export * from './options.js';
 export * from './queue-worker.js';
-export { rejectionFields, trackJobOwners } from './report/job-owners.js';
+export { keepJobOwners, rejectionFields } from './report/job-owners.js';
 export { errorFields, WorkerLog, type WorkerLogger } from './report/log.js';

@@ -1,5 +1,5 @@
 import { decodeItem, type JobSpan, type NewJob, type QueuedJob } from '../contract/index.js';
-import { cannotComplete, JobDelivery } from '../jobs/index.js';
+import { cannotComplete, JobDelivery, Secrets } from '../jobs/index.js';
 import { Chains, TelemetryGuard, type Verdict } from '../queue/index.js';
 import { throughMiddleware } from './delivery/middleware.js';
 import { APPLIED } from './delivery/settlement.js';
@@ -50,6 +50,8 @@ export class InlineRunner {
     const { connection, registry, scopes, middleware = [] } = this.#dependencies;
     const telemetry = this.#telemetry;
     const definition = registry.find(job.class);
+    const secrets = Secrets.of(definition, job.args);
+    const fieldsOf = (error: unknown) => errorFields(error, secrets.forDisplay);
     const delivery = new JobDelivery({
       job,
       connection,
@@ -57,14 +59,14 @@ export class InlineRunner {
       signal: new AbortController().signal,
       extend: async () => {},
       ...(definition?.isolated && { complete: () => Promise.reject(cannotComplete(job.class)) }),
-      warn: (event, call, error) => this.#log.job('warn', event, job, null, { call, ...errorFields(error) }),
+      warn: (event, call, error) => this.#log.job('warn', event, job, null, { call, ...fieldsOf(error) }),
       warnOfObservable: (warning) => this.#log.observableIgnored(warning),
     });
     const scope = scopes.open(definition, delivery);
     let span: JobSpan | null = null;
     const end = (verdict: Verdict): void => {
       span ??= telemetry.startJob(job);
-      endSpan(telemetry, span, { job, definition }, verdict, APPLIED);
+      endSpan(telemetry, span, { job, secrets }, verdict, APPLIED);
     };
     try {
       await throughMiddleware(middleware, scope, delivery, () => {
@@ -75,7 +77,7 @@ export class InlineRunner {
     } catch (error) {
       end(fail(error, 'fatal'));
       await scope.dispose().catch((failure: unknown) => {
-        this.#log.job('error', 'job.disposal-failed', job, null, errorFields(failure));
+        this.#log.job('error', 'job.disposal-failed', job, null, fieldsOf(failure));
       });
       throw error;
     }

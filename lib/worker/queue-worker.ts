@@ -8,6 +8,7 @@ import {
 import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
+import type { JobOwner } from '../jobs/index.js';
 import { byHook, type Feature, TelemetryGuard } from '../queue/index.js';
 import { Chunks } from './chunks/chunks.js';
 import { warnOfChunksUnderRates } from './chunks/rate-warning.js';
@@ -35,7 +36,7 @@ import type {
   WorkerOptions,
   WorkerResult,
 } from './options.js';
-import { type JobOwner, ownersOf } from './report/job-owners.js';
+import { endOwners, ownersOf } from './report/job-owners.js';
 import { errorFields, WorkerLog } from './report/log.js';
 import { Reporter } from './report/reporter.js';
 
@@ -98,7 +99,7 @@ export class QueueWorker {
       requeue: this.#requeueUnstarted,
       requeueWaiting: async (reason, matches) => this.#waiting?.requeue(reason, matches),
       restartFetching: async () => this.#fetchLoop?.restart(() => this.#setPrefetch()),
-      inOwnContext: (work, owners) => this.#inOwnContext(work, owners),
+      inOwnContext: (work, members) => this.#inContextOf(members, work),
     });
     const held = (): readonly Delivery[] => this.#slots.all().concat(this.#unstarted());
     this.#watchdog = new Watchdog(held, log);
@@ -380,11 +381,13 @@ export class QueueWorker {
 
   async #deliver(delivery: Delivery): Promise<void> {
     this.#slots.add(delivery);
+    const owners = ownersOf([delivery]);
     try {
       // A job that was reserved during a forced stop does not start.
-      if (!this.#isEndingEarly) await this.#inOwnContext(() => delivery.run(), [delivery]);
+      if (!this.#isEndingEarly) await this.#inOwnContext(() => delivery.run(), owners);
       else await this.#inOwnContext(() => delivery.requeue(new Error(FORCED_TO_STOP)));
     } finally {
+      endOwners(owners);
       delivery.isolated?.release();
       this.#slots.remove(delivery);
       this.#alone.slotFreed(delivery);
@@ -414,7 +417,12 @@ export class QueueWorker {
   /** A job must not see the `AsyncLocalStorage` stores of another job or of a request. */
   #inOwnContext<T>(work: () => T, owners?: readonly JobOwner[]): T {
     const { inContext } = this.#context;
-    return inCleanContext(inContext === undefined ? work : () => inContext(work), owners && ownersOf(owners));
+    return inCleanContext(inContext === undefined ? work : () => inContext(work), owners);
+  }
+
+  #inContextOf(chunk: readonly Delivery[], work: () => Promise<void>): Promise<void> {
+    const owners = ownersOf(chunk);
+    return this.#inOwnContext(work, owners).finally(() => endOwners(owners));
   }
 
   async #idle(): Promise<void> {

@@ -14,7 +14,7 @@ import {
   jobDefinition,
   rebuildJob,
   redactArguments,
-  secretsOf,
+  Secrets,
   Sensitive,
 } from '../../lib/jobs/index.js';
 import { mentions } from '../support/mentions.js';
@@ -280,7 +280,7 @@ describe('@Sensitive()', () => {
     const Carry = jobWith({ declarations, sensitive: true });
     const args = store(Carry, value);
     expect(redactArguments(jobDefinition(Carry), args)).toEqual({ value: '[redacted]' });
-    expect(secretsOf(jobDefinition(Carry), args)).toEqual(expect.arrayContaining(secrets));
+    expect(Secrets.of(jobDefinition(Carry), args).foundIn(secrets)).toEqual(expect.arrayContaining(secrets));
   });
 
   it('reveals neither the position nor the class of an invalid value', () => {

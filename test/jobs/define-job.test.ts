@@ -16,7 +16,7 @@ import {
   rebuildJob,
   redactArguments,
   REDACTED,
-  secretsOf,
+  Secrets,
 } from '../../lib/jobs/index.js';
 
 const stored = (job: object) => JSON.parse(JSON.stringify(encodeArguments(jobDefinitionOf(job), job)));
@@ -63,7 +63,8 @@ test('only a direct subclass inherits the definition', () => {
 
   const job = new Further({ token: SECRET, at: new Date(5) });
   expect(rebuilt(job)).toStrictEqual(job);
-  expect(secretsOf(jobDefinition(Further), stored(job).args)).toEqual([SECRET]);
+  const { args } = stored(job);
+  expect(Secrets.of(jobDefinition(Further), args).foundIn(args)).toEqual([SECRET]);
 });
 
 test('a subclass can have fields, but no constructor that takes something else', () => {
@@ -108,8 +109,7 @@ test.for([
   const { args } = stored(new Login(data));
 
   expect(redactArguments(jobDefinition(Login), args)).toEqual({ data: shown });
-  expect(secretsOf(jobDefinition(Login), args)).toContain(SECRET);
-  expect(secretsOf(jobDefinition(Login), args)).not.toContain('grace');
+  expect(Secrets.of(jobDefinition(Login), args).forStorage(`grace: ${SECRET}`)).toBe(`grace: ${REDACTED}`);
   expect(rebuilt(new Login(data))).toEqual({ data });
 });
 

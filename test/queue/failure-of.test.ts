@@ -2,9 +2,10 @@
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { failureOf } from '../../lib/queue/index.js';
+import { redactor } from '../support/secrets.js';
 
 const messageOf = (error: unknown, secrets: readonly string[] = []): string =>
-  failureOf(error, 'exhausted', secrets).message;
+  failureOf(error, 'exhausted', redactor(secrets ?? [])).message;
 
 test('what is kept of an error names its causes, the way down', () => {
   const refused = new Error('connect ECONNREFUSED 127.0.0.1:1');
@@ -80,7 +81,7 @@ test('a thrown object is redacted in every field', () => {
     stack: 'hunter2',
     error: 'hunter2',
   };
-  const failure = failureOf(thrown, 'fatal', ['hunter2']);
+  const failure = failureOf(thrown, 'fatal', redactor(['hunter2']));
   expect(failure.message).toContain('bad [redacted]');
   expect(JSON.stringify(failure)).not.toContain('hunter2');
 });

@@ -4,6 +4,7 @@ import { MAX_BODY_BYTES } from '../../lib/contract/index.js';
 import { Arg, encodeArguments, Job, jobDefinition, SizeBudget } from '../../lib/jobs/index.js';
 import { failureOf } from '../../lib/queue/index.js';
 import type { Queue } from '../../lib/api/index.js';
+import { redactor } from '../support/secrets.js';
 import { open } from '../support/batch-fixture.js';
 
 // Each input is small in memory, and takes gigabytes if it is copied before it is counted.
@@ -88,7 +89,7 @@ describe('oversized input', () => {
       { errors: nested },
       1n << 200_000_000n,
     ])
-      expect(JSON.stringify(failureOf(thrown, 'fatal', ['secret'])).length).toBeLessThan(10_000);
+      expect(JSON.stringify(failureOf(thrown, 'fatal', redactor(['secret']))).length).toBeLessThan(10_000);
   });
 });
 

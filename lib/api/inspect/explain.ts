@@ -24,6 +24,7 @@ import {
 } from '../../features/tracking/index.js';
 import { formatWhen } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, strictOptions } from '../../internal/options.js';
+import { hideUsualNames } from '../../jobs/index.js';
 import { displayed, ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import { monitoredFleet } from './fleet.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
@@ -216,11 +217,12 @@ async function recorded(
       ? await readDetails(connection.feature(Tracker).records, id, status)
       : null;
   const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, body?.args ?? record?.args);
+  const show = (value: unknown) => displayed(hideUsualNames(value), redact);
   const failure = stored && 'failure' in stored ? stored.failure : null;
   const failedRun = stored && 'failure' in stored ? stored.run : null;
   const redactStep = (step: StepTimeline['steps'][number]): typeof step => ({
     ...step,
-    value: displayed(step.value, redact),
+    value: show(step.value),
     error: step.error && { ...step.error, message: redact(step.error.message) },
   });
   const redactError = (run: JobStart): JobStart => ({
@@ -232,8 +234,8 @@ async function recorded(
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
     worker: (record && details ? lastStartOf(record) : failedRun)?.worker ?? null,
-    progress: displayed(details?.progress ?? null, redact),
-    result: displayed(details?.result ?? null, redact),
+    progress: show(details?.progress ?? null),
+    result: show(details?.result ?? null),
     log: details && {
       ...details.log,
       lines: details.log.lines.map((line) => ({ ...line, text: redact(line.text) })),

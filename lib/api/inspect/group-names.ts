@@ -1,6 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { canBrowse } from '../../contract/index.js';
-import { hasSensitiveArgs, REDACTED } from '../../jobs/index.js';
+import { mayHaveSecrets, REDACTED } from '../../jobs/index.js';
 import { jobIn, type QueueConnection } from '../../queue/index.js';
 import { SAMPLE_SIZE } from './job-lists.js';
 import { Summarizer } from './job-summary.js';
@@ -17,7 +17,10 @@ export async function groupLabels(
   queue: string,
 ): Promise<(group: string) => string> {
   const { backend, registry } = connection;
-  const classes = registry?.().definitions().filter(hasSensitiveArgs) ?? [];
+  const classes =
+    registry?.()
+      .definitions()
+      .filter(({ args }) => mayHaveSecrets(args)) ?? [];
   if (classes.length === 0 || !canBrowse(backend)) return (group) => group;
   const unseen = new Set(
     classes.filter((each) => each.group && each.queue === queue).map(({ name }) => name),

@@ -22,8 +22,17 @@ import {
 } from '../../features/tracking/index.js';
 import { CAUSE, reasonsOf } from '../../internal/format.js';
 import { BOOLEAN, type EntriesOf, must } from '../../internal/options.js';
-import { hasSensitiveArgs, redactArguments, secretsOf } from '../../jobs/index.js';
-import { displayed, jobIn, type QueueConnection, type Redact, redactor } from '../../queue/index.js';
+import {
+  hideUsualNames,
+  type JobDefinition,
+  mayHaveSecrets,
+  NO_MARKS,
+  type Redact,
+  redactArguments,
+  Secrets,
+  UNREDACTED,
+} from '../../jobs/index.js';
+import { displayed, jobIn, type QueueConnection } from '../../queue/index.js';
 
 /**
  * A job for display, tracked or not. The values of its sensitive arguments are redacted everywhere.
@@ -252,31 +261,43 @@ export class Summarizer {
     });
   }
 
-  /** The worker has redacted what it stored, but an argument may have been marked as sensitive since then. */
+  /** The worker has redacted what it stored. But it has left the usual names, and an argument may have been marked since then. */
   redactorOf(name: string | null, args: WireObject | null | undefined): Redact {
     const { registry, keyring } = this.viewer;
     const definition = registry?.().find(name ?? '');
-    return redactor(definition && args ? secretsOf(definition, openArguments(keyring, args)) : []);
+    if (!args || (!definition && this.showArgs)) return UNREDACTED;
+    return Secrets.of(definition ?? NO_MARKS, openArguments(keyring, args)).forDisplay;
   }
 
   #redacted(job: JobSummary): JobSummary {
-    if (job.args === null) return job;
+    const { group, error } = job;
+    const metadata = hideUsualNames(job.metadata);
+    if (job.args === null) return { ...job, metadata };
     const { registry, keyring } = this.viewer;
     const definition = registry?.().find(job.name ?? '');
-    if (!definition && !this.showArgs && bullMqIdOf(job) === null) return { ...job, args: null };
     const args = openArguments(keyring, job.args);
-    if (!definition) return { ...job, args };
-    const { group, metadata, error } = job;
-    const redact = redactor(secretsOf(definition, args));
+    if (!definition && this.showArgs) return { ...job, args };
+    const redact = Secrets.of(definition ?? NO_MARKS, args).forDisplay;
+    // Without the key, nothing tells whether the group is one of the secrets.
+    const isGroupLocked = definition && isLocked(args) && mayHaveSecrets(definition.args, args);
     return {
       ...job,
-      // Without the key, nothing tells whether the group is one of the secrets.
-      group: group && (isLocked(args) && hasSensitiveArgs(definition) ? ENCRYPTED : redact(group)),
+      group: group && (isGroupLocked ? ENCRYPTED : redact(group)),
       metadata: displayed(metadata, redact) as JobSummary['metadata'],
       error: error && { name: redact(error.name), message: redact(error.message) },
-      args: this.needsArgs ? (displayed(redactArguments(definition, args), redact) as WireObject) : null,
+      args: this.needsArgs ? (displayed(shownArguments(job, definition, args), redact) as WireObject) : null,
     };
   }
+}
+
+/** Returns null if this process cannot tell which arguments are sensitive. */
+function shownArguments(
+  job: JobSummary,
+  definition: JobDefinition | null | undefined,
+  args: WireObject,
+): object | null {
+  if (definition) return redactArguments(definition, args);
+  return bullMqIdOf(job) === null ? null : hideUsualNames(args);
 }
 
 export function lastRunIn(view: StatusView): JobRun | undefined {

@@ -14,9 +14,11 @@ import {
   NAME,
   type RetryOutcome,
 } from '../../contract/index.js';
+import { hideUsualNames, NO_MARKS, Secrets, UNREDACTED } from '../../jobs/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
+import { displayed } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
@@ -90,7 +92,7 @@ const listCommand = command({
       let page = await failed.list(query);
       while (page.jobs.length === 0 && page.cursor !== null)
         page = await failed.list({ ...query, cursor: page.cursor });
-      jobs.push(...page.jobs.map(reportOf));
+      jobs.push(...page.jobs.map((job) => reportOf(job)));
       const isPartial = hasTerms(query.filter) && queue.connection.backend.capabilities.failedJobs === 'scan';
       if (isPartial && Number((await queue.counts(String(name))).failed) > MAX_FAILED_SCAN)
         terminal.addUnsearched([ONLY_OLDEST]);
@@ -137,7 +139,7 @@ const showCommand = command({
     for (const id of wanted) {
       const job = await failed.find(id, { queue: name });
       if (job === null) terminal.note(`${id}: no such failed job`);
-      else jobs.push({ ...reportOf(job), ...(showArgs && payloadOf(job)) });
+      else jobs.push({ ...reportOf(job, showArgs), ...(showArgs && payloadOf(job)) });
     }
     if (jobs.length < wanted.length) explainEmpty(context, 'failedById', { queues: name });
     terminal.printJson({ connection: queue.name, jobs });
@@ -149,7 +151,8 @@ const showCommand = command({
 type FailedReport = ReturnType<typeof reportOf>;
 
 /** Describes a failed job without its argument values. The fields of its envelope are null if it cannot be decoded. */
-function reportOf({ id, queue, job, body, failure, failedAt }: FailedJob) {
+function reportOf({ id, queue, job, body, failure, failedAt }: FailedJob, showArgs = false) {
+  const redact = job === null || showArgs ? UNREDACTED : Secrets.of(NO_MARKS, job.args).forDisplay;
   const sizes = Object.entries(job?.args ?? {}).map(([name, value]) => [
     name,
     Buffer.byteLength(JSON.stringify(value)),
@@ -164,7 +167,9 @@ function reportOf({ id, queue, job, body, failure, failedAt }: FailedJob) {
     pushedAt: job?.pushedAt.toISOString() ?? null,
     failedAt: failedAt.toISOString(),
     ...failure,
-    metadata: job?.metadata ?? null,
+    message: redact(failure.message),
+    stack: failure.stack && redact(failure.stack),
+    metadata: job && displayed(hideUsualNames(job.metadata), redact),
     bodyBytes: Buffer.byteLength(body),
     argumentBytes: job === null ? null : Object.fromEntries(sizes),
   };

@@ -4,6 +4,7 @@ import { Tracker } from '../tracking/index.js';
 import type { BatchRecord } from './batch-record.js';
 import type { BatchRecords } from './batch-records.js';
 import { Batches } from './batches.js';
+import { shownErrorOf } from './member-failure.js';
 import { labelOf, type MemberLabel, readLabels } from './member-labels.js';
 import { chunkOf, type Dependent, MEMBER, type MemberState } from './member-states.js';
 
@@ -109,7 +110,7 @@ export class NodeReader {
         ...(after.length > 0 && { afterQueues: after.map((each) => labels.get(each)?.queue ?? null) }),
         waitsFor:
           state === 'blocked' ? after.filter((each) => blocks(stateOf(each), runAnyway)).map(nameOf) : [],
-        error: failure?.error ?? error,
+        error: failure === null ? error : shownErrorOf(failure),
       };
     };
     return Promise.all(indexes.filter((index) => stateOf(index) !== MEMBER.absent).map(nodeOf));

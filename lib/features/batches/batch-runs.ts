@@ -5,7 +5,6 @@ import {
   MissingEncryptionKeyException,
   type QueuedJob,
 } from '../../contract/index.js';
-import { secretsOf } from '../../jobs/index.js';
 import {
   DeliveryData,
   EarlierResult,
@@ -138,7 +137,8 @@ class Admission implements Feature {
     const records = this.#records;
     return records
       .readGraph(id)
-      .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []))
+      .then((graph) => graph.find((each) => each.index === index)?.after ?? [])
+      .then((indexes) => readResults(records, id, indexes, delivery.secrets))
       .catch((error: unknown) => {
         if (error instanceof MissingEncryptionKeyException) LACKS_KEY.set(delivery, true);
         throw error;
@@ -326,8 +326,7 @@ class Admission implements Feature {
 /** Records the outcome of each member. If that keeps failing, the member is requeued, which runs it again. */
 export function recordMembers(connection: QueueConnection): WorkerFeature {
   const record = async (delivery: HeldDelivery, verdict: Verdict): Promise<void> => {
-    const { job, definition } = delivery;
-    const secrets = () => secretsOf(definition, job.args);
+    const { job, secrets } = delivery;
     let outcome: MemberOutcome = { state: 'cancelled' };
     if (verdict.action === 'fail')
       outcome = { state: 'failed', error: verdict.error, cause: verdict.cause, secrets };

@@ -29,6 +29,7 @@ import {
 import { type BatchRecords, lifetimeMs, PUSH_LIMIT } from './batch-records.js';
 import { Batches } from './batches.js';
 import { readResults } from './flow-results.js';
+import { shownErrorOf } from './member-failure.js';
 import { CHUNK_SIZE, chunkOf, COUNTS, MEMBER, type MemberStates, statesCountedAs } from './member-states.js';
 
 /** After a retry, a batch has at least this long between its deadline and its expiry, so that its callbacks are pushed. */
@@ -234,7 +235,8 @@ export class Batch {
       start,
     )) {
       const failures = page.views.flatMap(({ value }) => value ?? []);
-      for (const { queue, body, attempts, error, failedAt } of failures) {
+      for (const failure of failures) {
+        const { queue, body, attempts, failedAt } = failure;
         const { index = 0, name: node = null } = body.batch ?? {};
         const states =
           chunks.get(chunkOf(index)) ?? (await this.#records.readStates(this.id, chunkOf(index)));
@@ -248,7 +250,7 @@ export class Batch {
             queue,
             metadata: body.metadata,
             attempts,
-            error,
+            error: shownErrorOf(failure),
             failedAt: new Date(failedAt),
           });
       }

@@ -7,7 +7,7 @@ import { endsWithin } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { randomText } from '../../internal/random.js';
 import { sleep } from '../../internal/time.js';
-import { secretsOf } from '../../jobs/index.js';
+import { Secrets } from '../../jobs/index.js';
 import {
   EarlierResult,
   errorText,
@@ -53,7 +53,7 @@ export type MemberOutcome = (
   | { readonly state: 'succeeded'; readonly result?: unknown; readonly problem?: string | undefined }
   | { readonly state: 'failed'; readonly error: unknown; readonly cause?: FailureCause }
   | { readonly state: 'cancelled' }
-) & { readonly secrets?: () => readonly string[] };
+) & { readonly secrets?: Secrets };
 
 interface PendingReport {
   readonly id: string;
@@ -384,11 +384,11 @@ export class Batches implements Feature, BatchHooks {
 }
 
 function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome, keyring: Keyring): MemberReport {
-  const { secrets = () => secretsOf(null, job.args) } = outcome;
+  const { secrets = Secrets.of(null, job.args) } = outcome;
   const state = MEMBER[outcome.state];
   if (outcome.state === 'cancelled') return { index, state };
   if (outcome.state === 'failed') {
-    const error = summaryOf(outcome.error, secrets());
+    const error = summaryOf(outcome.error, secrets);
     const copy = encodeTemplate(job.queue, { ...job.body, dueAt: undefined }, job.header);
     const failedDelivery = outcome.cause && failedDeliveryOf(job, outcome.cause);
     const failure = { ...copy, attempts: job.attempts, error, failedAt: Date.now(), failedDelivery };

@@ -1,5 +1,6 @@
 import { UnserializableResultException } from '../../contract/index.js';
 import { isDecryptionError, type Keyring } from '../../encryption/index.js';
+import { runningJob } from '../../jobs/index.js';
 import { exactResultOf } from '../../queue/index.js';
 import { assertWritten } from '../../state/index.js';
 import type { BatchRecord } from './batch-record.js';
@@ -34,11 +35,15 @@ export async function storeResults(
   );
 }
 
-/** Returns the results of the given jobs by name. The property of a result that is unreadable throws when it is read. */
+/**
+ * Returns the results of the given jobs by name, and adds their secrets to `receiver`. The property of a result that is unreadable
+ * throws when it is read.
+ */
 export async function readResults(
   records: BatchRecords,
   id: string,
   indexes: readonly number[],
+  receiver = runningJob()?.secrets,
 ): Promise<Record<string, unknown>> {
   const pages = await Promise.all(
     [...new Set(indexes.map(pageOf))].map((key) => records.readPart(id, 'results', key)),
@@ -51,7 +56,7 @@ export async function readResults(
   const results = {};
   for (const member of indexes.flatMap((index) => shared[index] ?? []))
     Object.defineProperty(results, member.name, {
-      ...propertyOf(member, records.keyring),
+      ...propertyOf(member, records.keyring, receiver),
       enumerable: true,
       configurable: true,
     });
@@ -59,10 +64,14 @@ export async function readResults(
 }
 
 /** Throws if the result cannot be decrypted, because the job that needs it must be postponed or fail. */
-export function propertyOf(member: MemberResult, keyring: Keyring): PropertyDescriptor {
+export function propertyOf(
+  member: MemberResult,
+  keyring: Keyring,
+  receiver = runningJob()?.secrets,
+): PropertyDescriptor {
   try {
     if (member.problem !== undefined) throw new UnserializableResultException(member.problem);
-    return { value: exactResultOf(member.name, member, keyring), writable: true };
+    return { value: exactResultOf(member.name, member, keyring, receiver), writable: true };
   } catch (error) {
     if (isDecryptionError(error)) throw error;
     const { message } = error as Error;

@@ -1,4 +1,5 @@
 import type { JobBody, QueuedJob } from '../../contract/index.js';
+import { NO_MARKS, Secrets } from '../../jobs/index.js';
 import { dueAtTime, type JobTemplate } from '../../state/index.js';
 import { type FailedDelivery, kindOfMessage } from '../tracking/index.js';
 
@@ -109,4 +110,9 @@ export function copyOf(failure: MemberFailure, now: number): JobTemplate {
 
 export function pushedAtTime({ queue, header, body, delaySeconds }: JobTemplate, time: number): JobTemplate {
   return { queue, header, body: { ...body, pushedAt: new Date(time).toISOString() }, delaySeconds };
+}
+
+/** The worker has redacted the error, but has left the arguments with the usual names of secrets. */
+export function shownErrorOf({ error, body }: MemberFailure): MemberFailure['error'] {
+  return { ...error, message: Secrets.of(NO_MARKS, body.args).forDisplay(error.message) };
 }

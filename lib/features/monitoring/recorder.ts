@@ -3,15 +3,14 @@ import { isLocked } from '../../encryption/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
 import { formatErrorLine } from '../../internal/format.js';
 import { parseTime } from '../../internal/time.js';
-import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
+import { type JobDefinition, mayHaveSecrets } from '../../jobs/index.js';
 import {
+  failureOf,
   type HeldDelivery,
   LOOP_BLOCKED_MS,
   type QueueConnection,
-  redactor,
   RETRIED_STEPS,
   storable,
-  summaryOf,
   type Verdict,
 } from '../../queue/index.js';
 import type { Records } from '../../state/index.js';
@@ -140,7 +139,7 @@ export class Recorder {
   }
 
   #add(delivery: HeldDelivery, outcome: keyof OutcomeCounts | null, thrown?: unknown): void {
-    const { job, definition } = delivery;
+    const { job, secrets } = delivery;
     const { bucket, jobs, names, groups } = this.#tally(job.queue);
     const counts = totalsOf(jobs, job.class);
     const deferrals =
@@ -156,7 +155,8 @@ export class Recorder {
       if (group !== undefined) groups.rowOf(group)[field] += 1;
     }
     if (thrown === undefined || (deferrals ?? counts.failed + counts.retried) > SAMPLES_PER_SLICE) return;
-    const { name, message } = summaryOf(thrown, secretsOf(definition, job.args));
+    // A sample is only ever displayed, and its reader lacks the job's arguments.
+    const { error: name, message } = failureOf(thrown, 'fatal', secrets.forDisplay);
     // The error of a postponed job ends with its fix.
     const error = formatErrorLine(name, message, field === null ? 300 : 200);
     const sample = {
@@ -282,14 +282,15 @@ function addRun(counter: RowCounter, value: string, ms: number): void {
 }
 
 /** The history outlives a job's arguments, so a reader could no longer tell a sensitive one in the group. */
-export function shownGroup({ definition, job }: HeldDelivery): string | undefined {
+export function shownGroup({ definition, job, secrets }: HeldDelivery): string | undefined {
   const { group } = job.body;
-  if (group === undefined || (definition !== null && !hasSensitiveArgs(definition))) return group;
+  if (group === undefined || (definition !== null && !mayHaveSecrets(definition.args, job.args)))
+    return group;
   const harmless =
     (definition && harmlessGroups.get(definition)) ?? new BoundedCache<string, true>(MAX_HARMLESS_GROUPS);
   if (harmless.has(group)) return group;
   if (isLocked(job.args)) return ENCRYPTED;
-  const shown = redactor(secretsOf(definition, job.args))(group);
+  const shown = secrets.forStorage(group);
   if (definition !== null && shown === group) {
     harmless.set(group, true);
     harmlessGroups.set(definition, harmless);

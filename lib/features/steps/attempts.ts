@@ -24,7 +24,16 @@ import { PURPOSES } from './encrypted-steps.js';
 import type { RetryGate } from './retry-gate.js';
 import type { Runner } from './runner.js';
 import { Interruption, type Session } from './session.js';
-import { failed, HIDDEN, smallValue, stepKeyOf, type StoredStep, succeeded, valueOf } from './stored-step.js';
+import {
+  failed,
+  HIDDEN,
+  smallValue,
+  stepKeyOf,
+  shownMessageOf,
+  type StoredStep,
+  succeeded,
+  valueOf,
+} from './stored-step.js';
 import { shownOf } from './timeline.js';
 
 /** A run record has room for 100 cursors of the first size, and ciphertext is a third larger. */
@@ -246,8 +255,8 @@ async function afterError(
     return { ...step, until: await timeAfter(session, delaySeconds) };
   }
   const attempts = (step.attempts ?? 0) + 1;
-  const outcome = failed(error, session.secrets());
-  const fields = { step: work.name, stepAttempt: attempts, error: outcome.error.message };
+  const outcome = failed(error, session.secrets);
+  const fields = { step: work.name, stepAttempt: attempts, error: shownMessageOf(error, session.secrets) };
   if (outcome.isFatal || isOverdue || attempts >= (work.maxAttempts ?? delivery.maxAttempts)) {
     if (work.type === 'undo') log.job('error', 'job.undo-failed', delivery.job, null, fields);
     else log.job('warn', 'job.step-threw', delivery.job, null, fields);

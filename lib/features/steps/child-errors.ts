@@ -6,8 +6,8 @@ import {
   UnserializableResultException,
 } from '../../contract/index.js';
 import type { Keyring } from '../../encryption/index.js';
-import { secretsOf } from '../../jobs/index.js';
-import { type HeldDelivery, redactor, type Verdict } from '../../queue/index.js';
+import type { Secrets } from '../../jobs/index.js';
+import type { HeldDelivery, Verdict } from '../../queue/index.js';
 import { claimOf } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
 import { PURPOSES } from './encrypted-steps.js';
@@ -18,19 +18,14 @@ const OWN_ERRORS = [JobCancelledException, UnknownJobException, UnserializableRe
 
 /** Adds the exact error to the status of a child that fails. Call it before tracking records the verdict. */
 export function keepErrorForParent(delivery: HeldDelivery, verdict: Verdict, keyring: Keyring): void {
-  const { job, definition } = delivery;
+  const { job, secrets } = delivery;
   const claim = claimOf(delivery);
   if (verdict.action !== 'fail' || job.body.parent === undefined || claim === undefined) return;
-  const known = secretsOf(definition, job.args);
-  const errors = [verdict.error, ...originOf(verdict.error)].map((error) => storedError(error, known));
+  const errors = [verdict.error, ...originOf(verdict.error)].map((error) => storedError(error, secrets));
   const thrown = errors.reduce((outer, cause) => ({ ...outer, cause }));
-  const secrets = secretsIn(
-    errors.flatMap((error) => Object.values(error).map(String)),
-    known,
-  );
   const exactError = {
     thrown: keyring.encrypt(PURPOSES.childError, thrown),
-    secrets: keyring.encrypt(PURPOSES.childSecrets, secrets),
+    secrets: keyring.encrypt(PURPOSES.childSecrets, secrets.foundIn(errors)),
     isFatal: verdict.cause === 'fatal' || undefined,
   };
   claim.extra = { ...claim.extra, exactError };
@@ -45,7 +40,7 @@ function originOf(error: unknown): Error[] {
 /** The fields of the parent's step. The child's secrets become its sensitive value, so that the parent hides them too. */
 export function failedByChild(
   { name, message, exact }: NonNullable<ChildOutcome['error']>,
-  parentSecrets: readonly string[],
+  parentSecrets: Secrets,
   keyring: Keyring,
 ): Partial<StoredStep> {
   const isFatal = exact?.isFatal ?? (name === UnserializableResultException.name || undefined);
@@ -58,11 +53,4 @@ export function failedByChild(
   const secrets = keyring.decrypt(PURPOSES.childSecrets, exact.secrets);
   if (secrets.length === 0) return { ...step, thrown };
   return { ...step, thrown, isSensitive: true, value: { exactResult: secrets } };
-}
-
-/** A job can have thousands of secrets, so only the texts that have any are searched for each. */
-function secretsIn(texts: readonly string[], secrets: readonly string[]): string[] {
-  const redactAll = redactor(secrets);
-  const revealing = texts.filter((text) => redactAll(text) !== text);
-  return secrets.filter((secret) => revealing.some((text) => redactor([secret])(text) !== text));
 }

@@ -2,7 +2,6 @@
 // so one always sees the other.
 import { FailJobException, inKnownQueue, type JobBody, keepsFailedJobs } from '../../contract/index.js';
 import type { Keyring } from '../../encryption/index.js';
-import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, storedResult, type Verdict } from '../../queue/index.js';
 import {
   cancelStatus,
@@ -152,12 +151,12 @@ export async function outcomeOfChild(
   own: Verdict | undefined,
   keyring: Keyring,
 ): Promise<JobRecord | null> {
-  const { job, definition, handling, hasSeenAbort } = delivery;
+  const { job, secrets, handling, hasSeenAbort } = delivery;
   const { value: record } = claim.view;
   if (!record?.isSuspended || job.body.steps || own?.action !== 'succeed' || !handling || hasSeenAbort)
     return record;
   return handling
-    .then((value) => storedResult(job.class, value, () => secretsOf(definition, job.args), keyring))
+    .then((value) => storedResult(job.class, value, secrets, keyring))
     .then(
       (result) => succeededUnaware(record, result),
       () => record,

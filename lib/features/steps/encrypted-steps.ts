@@ -21,6 +21,7 @@ export const PURPOSES = {
   failure: 'failure',
   childError: 'error of a child',
   childSecrets: 'secrets of a child',
+  quotedSecrets: 'secrets that a step quotes',
 } as const;
 
 /** What is already encrypted stays as it is. */

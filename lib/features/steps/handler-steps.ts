@@ -37,13 +37,7 @@ import {
   STORED_BACKOFF,
   type WaitForOptions,
 } from '../../jobs/index.js';
-import {
-  definitionOfPushed,
-  encodePush,
-  parsePushOptions,
-  redactor,
-  storedResult,
-} from '../../queue/index.js';
+import { definitionOfPushed, encodePush, parsePushOptions, storedResult } from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
 import { decryptStep, PURPOSES } from './encrypted-steps.js';
@@ -241,7 +235,7 @@ export class HandlerSteps extends JobSteps {
         // The next delivery resumes a suspended child.
         if (outcome === undefined || outcome.isSuspended) return undefined;
         const { error, finishedAt, leftovers } = outcome;
-        if (error) return { ...failedByChild(error, session.secrets(), session.keyring), finishedAt };
+        if (error) return { ...failedByChild(error, session.secrets, session.keyring), finishedAt };
         const { result, exactResult } = decryptResult(session.keyring, RESULT, outcome);
         const hasSecrets = exactResult !== undefined && JSON.stringify(result).includes(REDACTED);
         const hidden = hasSecrets && ({ isSensitive: true, value: { result, exactResult } } as const);
@@ -298,10 +292,9 @@ export class HandlerSteps extends JobSteps {
   /** Only its own class tells a viewer which arguments of a child are secret. */
   #warnOfSecrets(child: JobDefinition, body: string): void {
     const { secrets, parts, keyring } = this.#session;
-    if (secrets().length === 0) return;
+    if (secrets.isEmpty) return;
     const args = openArguments(keyring, (JSON.parse(body) as JobBody).args);
-    const shown = JSON.stringify(redactArguments(child, args));
-    if (redactor(secrets())(shown) !== shown)
+    if (secrets.foundIn(redactArguments(child, args)).length > 0)
       parts.steps.tracker.connection.warnOnce(
         `Job ${child.name} gets a sensitive value of its parent, and shows it to viewers. Mark that argument as sensitive.`,
       );
@@ -388,7 +381,7 @@ export class HandlerSteps extends JobSteps {
     this.#taken.add(id);
     try {
       const received = { name, data: valueOf(job, data) };
-      const stored = storedResult(job, received.data === undefined ? { name } : received, () => []);
+      const stored = storedResult(job, received.data === undefined ? { name } : received);
       // The data may have secrets that nothing marks, so at most the name is shown.
       return {
         ...succeeded(stored),
@@ -397,7 +390,7 @@ export class HandlerSteps extends JobSteps {
         finishedAt: Math.max(at, startedAt),
       };
     } catch (error) {
-      return { ...failed(error, session.secrets()), signal: id, finishedAt: at };
+      return { ...failed(error, session.secrets), signal: id, finishedAt: at };
     }
   }
 }

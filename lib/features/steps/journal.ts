@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import type { StateOutcome, StateWrite } from '../../contract/index.js';
+import type { Ciphertext } from '../../encryption/index.js';
 import { randomText } from '../../internal/random.js';
 import {
   ABSENT,
@@ -26,10 +27,16 @@ const UNCERTAIN = {
 };
 
 /** A later entry of a step replaces the earlier ones. `retry` marks an operator's retry. */
-export type JournalEntry =
+export type JournalEntry = (
   | StoredStep
   | { readonly failure: Failure }
-  | { readonly retry: true; readonly round?: number };
+  | { readonly retry: true; readonly round?: number }
+) & {
+  /** The secrets in the entry's value or error, if the job has received some from other jobs. */
+  readonly quotedSecrets?: QuotedSecrets;
+};
+
+type QuotedSecrets = readonly string[] | Ciphertext;
 
 type ChildStep = StoredStep & { readonly child: string };
 
@@ -67,6 +74,7 @@ export class Journal {
   /** By `stepKeyOf()`. */
   readonly steps = new Map<string, StoredStep>();
   readonly takenSignals = new Set<string>();
+  readonly quotedSecrets: QuotedSecrets[] = [];
   /** All children, also those from before a retry. */
   readonly children = new Set<string>();
   /** The children from before the last retry that it has yet to resume. */
@@ -341,6 +349,7 @@ export class Journal {
     this.deadlineAt = page.deadlineAt || this.deadlineAt;
     for (const entry of page.entries) {
       this.length += 1;
+      if (entry.quotedSecrets !== undefined) this.quotedSecrets.push(entry.quotedSecrets);
       if ('retry' in entry) this.#retry(entry.round);
       else if ('failure' in entry) this.failure = entry.failure;
       else this.#addStep(entry);

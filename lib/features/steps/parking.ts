@@ -9,7 +9,7 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
-import { secretsOf } from '../../jobs/index.js';
+import { Secrets } from '../../jobs/index.js';
 import { jobIn, type QueueConnection, summaryOf } from '../../queue/index.js';
 import {
   type AckCommit,
@@ -342,7 +342,7 @@ export class Parking {
     }
     report?.({ event: 'timer.failed', id, error: outcome.error });
     if (staysPending(outcome)) return view;
-    const { message } = summaryOf(outcome.error, secretsOf(null, args));
+    const { message } = summaryOf(outcome.error, Secrets.of(null, args));
     return whileWaking((run, now) => rejected(run, message, now)).catch(() => view);
   }
 

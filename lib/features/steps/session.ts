@@ -14,8 +14,8 @@ import {
   whyLocked,
 } from '../../encryption/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { addSecrets, type ReceivedSignal, secretsOf } from '../../jobs/index.js';
-import { displayed, type HeldDelivery, redactor } from '../../queue/index.js';
+import type { ReceivedSignal, Secrets } from '../../jobs/index.js';
+import { displayed, type HeldDelivery } from '../../queue/index.js';
 import type { RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
@@ -61,7 +61,6 @@ export class Session {
   #copy: RunView | undefined;
   /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
-  #secrets: readonly string[] | undefined;
   #hasRedacted = false;
   #broken: Interruption | undefined;
   #copying: Promise<RunView> | undefined;
@@ -90,6 +89,10 @@ export class Session {
     this.#cursorMoves = new CursorMoves(this.keyring, view.value);
     this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.newDeadline());
     for (const step of journal.steps.values()) if (step.isSensitive) this.#hide(step);
+    for (const stored of journal.quotedSecrets) {
+      const quoted = tryDecrypt(() => this.keyring.decrypt(PURPOSES.quotedSecrets, stored));
+      if (!isDecryptionError(quoted)) this.secrets.receive(quoted);
+    }
   }
 
   get keyring(): Keyring {
@@ -123,8 +126,9 @@ export class Session {
     return this.deadlineAt + UNDO_OVERTIME_MS;
   }
 
-  readonly secrets = (): readonly string[] =>
-    (this.#secrets ??= secretsOf(this.delivery.definition, this.delivery.job.args));
+  get secrets(): Secrets {
+    return this.delivery.secrets;
+  }
 
   /** Returns why a replay could not decrypt what it needs. A signal or a child's outcome can come later, so its wait decrypts it. */
   whyLocked(): DecryptionError | null {
@@ -155,7 +159,7 @@ export class Session {
   /** A deploy has marked a step as sensitive after it had finished. */
   hideLate(step: StoredStep): void {
     this.#hide(Object.assign(step, HIDDEN));
-    const redact = redactor(this.secrets());
+    const redact = this.secrets.forStorage;
     for (const each of this.journal.steps.values()) {
       const error = each.error && { ...each.error, message: redact(each.error.message) };
       const plain = withPlainShown(this.keyring, each);
@@ -209,7 +213,18 @@ export class Session {
 
   /** The entry is encrypted once, because a repeated write must have the same text. */
   append(entry: JournalEntry): Promise<void> {
-    return this.#writes.add(encryptEntry(this.keyring, entry));
+    return this.#writes.add({ ...encryptEntry(this.keyring, entry), ...this.#quotedBy(entry) });
+  }
+
+  /** A replay gets a step's value or error without reading the result from which a secret in it has come. */
+  #quotedBy(entry: JournalEntry): Pick<JournalEntry, 'quotedSecrets'> | undefined {
+    if (!this.secrets.hasReceived || 'retry' in entry || ('name' in entry && entry.isSensitive))
+      return undefined;
+    const quoted = this.secrets.foundIn(
+      'failure' in entry ? entry.failure.thrown : [entry.value, entry.thrown],
+    );
+    if (quoted.length === 0) return undefined;
+    return { quotedSecrets: this.keyring.encrypt(PURPOSES.quotedSecrets, quoted) };
   }
 
   /** Reads the signals and the children again, and returns the store's time. */
@@ -325,12 +340,9 @@ export class Session {
     // The handler will not run, so nothing can reveal the value.
     if (isDecryptionError(step)) return;
     const { type, value } = step;
-    const { args, class: name } = this.delivery.job;
-    const exact = valueOf(name, value);
-    const secret = type === 'signal' ? (exact as ReceivedSignal | null)?.data : exact;
-    addSecrets(args, secret, type === 'job' && value?.result);
-    this.#secrets = undefined;
-    this.claim.forgetSecrets();
+    const exact = valueOf(this.delivery.job.class, value);
+    if (type === 'job' && value?.result !== undefined) this.secrets.receiveResult(exact, value.result);
+    else this.secrets.add(type === 'signal' ? (exact as ReceivedSignal | null)?.data : exact);
   }
 
   #lose(): Interruption {

@@ -280,7 +280,7 @@ async function judge(session: Session, state: StepsDelivery, given: Verdict): Pr
 /** The status gets the error before the undos end, because a cancellation keeps the job from ever recording its failure. */
 function failing(session: Session, verdict: Verdict): Claim['extra'] {
   const { error } = verdict.action === 'fail' ? verdict : finalVerdict(session);
-  return { isFailing: true, error: summaryOf(error, session.secrets()) };
+  return { isFailing: true, error: summaryOf(error, session.secrets) };
 }
 
 /** `given` is the verdict of tracking, which discards a cancelled job. It is safe to repeat, and a redelivery does that after a crash. */

@@ -13,7 +13,7 @@ import {
 import type { Ciphertext } from '../../encryption/index.js';
 import { must, type Schema } from '../../internal/options.js';
 import { isPlainObject } from '../../jobs/arguments/wire-value.js';
-import { REDACTED } from '../../jobs/index.js';
+import { REDACTED, type Secrets } from '../../jobs/index.js';
 import { exactResultOf, failureOf, storable, storedResult, summaryOf } from '../../queue/index.js';
 import type { Leftovers } from '../tracking/index.js';
 
@@ -98,7 +98,7 @@ export function succeeded({ result, exactResult }: StoredResult) {
 }
 
 /** The fields of a step that has failed. */
-export function failed(thrown: unknown, secrets: readonly string[]) {
+export function failed(thrown: unknown, secrets: Secrets) {
   const { name, message } = summaryOf(thrown, secrets);
   const error = { name, message: storable(message, 2 * MAX_SHOWN_LENGTH) };
   // A step whose value cannot be stored has taken effect, and a retry would repeat that.
@@ -111,10 +111,15 @@ export function failed(thrown: unknown, secrets: readonly string[]) {
   } as const;
 }
 
+/** The message of a step's error, for the worker's log. */
+export function shownMessageOf(thrown: unknown, secrets: Secrets): string {
+  return storable(failureOf(thrown, 'fatal', secrets.forDisplay).message, 2 * MAX_SHOWN_LENGTH);
+}
+
 /** Copies the data of a signal or a cursor. Returns null if it is not serializable or is too large. */
 export function smallValue(value: unknown, maxBytes: number): StoredResult | null {
   try {
-    const stored = succeeded(storedResult('', value, () => [])).value;
+    const stored = succeeded(storedResult('', value)).value;
     return Buffer.byteLength(JSON.stringify(stored.exactResult ?? stored.result ?? 0)) > maxBytes
       ? null
       : stored;
@@ -131,13 +136,13 @@ export function valueOf(job: string, stored: StoredResult = {}): unknown {
 }
 
 /** The name, the message, the stack and the simple fields of an error. They are not redacted, unless a text had to be cut. */
-export function storedError(thrown: unknown, secrets: readonly string[]): StoredError {
+export function storedError(thrown: unknown, secrets?: Secrets): StoredError {
   const exact = failureOf(thrown, 'fatal');
   const { error: name } = exact;
   // A later redaction would not recognize a secret that was cut in two.
   const textOf = (field: 'message' | 'stack'): string => {
     const text = exact[field] ?? '';
-    return text.length < UNCUT_LENGTH ? text : (failureOf(thrown, 'fatal', secrets)[field] ?? '');
+    return text.length < UNCUT_LENGTH ? text : (failureOf(thrown, 'fatal', secrets?.forStorage)[field] ?? '');
   };
   const isSimple = (value: unknown): boolean =>
     typeof value === 'boolean' ||
@@ -175,7 +180,7 @@ export function errorOfStep({ name, thrown }: PlainStep): StepFailedException {
   return error;
 }
 
-export function failureFrom(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
+export function failureFrom(error: unknown, cause: FailureCause, secrets?: Secrets): Failure {
   let origin = error;
   for (
     let depth = 0;

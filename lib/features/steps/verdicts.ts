@@ -101,7 +101,7 @@ async function afterFailure(
   // What a handler throws because it was cancelled is not a failure, and must not show as the job's error.
   const { reason } = session.delivery.signal;
   if (reason instanceof JobCancelledException) return { action: 'requeue', error: reason, delaySeconds: 0 };
-  await session.append({ failure: failureFrom(error, cause, session.secrets()) });
+  await session.append({ failure: failureFrom(error, cause, session.secrets) });
   const waiting = await waitForChildren(session, state);
   if (waiting) return waiting;
   return session.journal.undos.length > 0 ? park(UNDO_NEXT) : failure;
@@ -146,7 +146,7 @@ async function afterUndos(
     const stored = journal.undoOf(debt);
     const undo: StoredStep = {
       ...(stored ?? { name: debt.name, type: 'undo', startedAt: now }),
-      ...failed(error, session.secrets()),
+      ...failed(error, session.secrets),
       ...(leftMs > 0 ? { state: 'waiting' } : { finishedAt: now }),
       blockedAt: hasRun ? undefined : blockedAt,
     };
@@ -172,7 +172,10 @@ export function withoutSteps(session: Session): Verdict {
 }
 
 export function logOwed({ parts, delivery }: Session, { name, error }: StoredStep): void {
-  parts.worker.log.job('error', 'job.undo-failed', delivery.job, null, { step: name, error: error?.message });
+  parts.worker.log.job('error', 'job.undo-failed', delivery.job, null, {
+    step: name,
+    error: error && delivery.secrets.forDisplay(error.message),
+  });
 }
 
 function afterInterruption({ parts, delivery }: Session, error: Interruption): Verdict | Promise<Verdict> {

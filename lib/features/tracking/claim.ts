@@ -8,8 +8,7 @@ import {
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { uniqueText } from '../../internal/random.js';
-import { secretsOf } from '../../jobs/index.js';
-import { DeliveryData, type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
+import { DeliveryData, type HeldDelivery, storedProgress } from '../../queue/index.js';
 import {
   ABSENT,
   type Awaitable,
@@ -97,7 +96,6 @@ export class Claim implements RecordWatcher<StatusView> {
   #taken: JobRecord | null = null;
   #progress: WireValue | undefined;
   #log: LogTail | undefined;
-  #redact: Redact | undefined;
   #isProgressStored = true;
   #isWriting = false;
   #wroteAt = -Infinity;
@@ -195,7 +193,7 @@ export class Claim implements RecordWatcher<StatusView> {
    */
   progress(value: unknown): Promise<void> | undefined {
     if (this.#hasEnded) return undefined;
-    this.#progress = storedProgress(this.job.class, value, this.#redactor());
+    this.#progress = storedProgress(this.job.class, value, this.#delivery.secrets.forStorage);
     this.#isProgressStored = false;
     if (this.#isWriting || this.#isFailing || performance.now() - this.#wroteAt < POLL_MS) return undefined;
     return endsWithin(PROGRESS_WAIT_MS, this.#renew()).then(() => undefined);
@@ -206,7 +204,7 @@ export class Claim implements RecordWatcher<StatusView> {
     if (this.#hasEnded) return;
     (this.#log ??= new LogTail(this.#taken?.log)).add(
       this.#delivery.job.attempts,
-      this.#redactor()(line),
+      this.#delivery.secrets.forStorage(line),
       dropped,
     );
     this.#isProgressStored = false;
@@ -217,15 +215,6 @@ export class Claim implements RecordWatcher<StatusView> {
     (this.#steps ??= new Set()).add(step);
     this.#isProgressStored = false;
     return () => void this.#steps?.delete(step);
-  }
-
-  /** Call when the job has gained a secret. */
-  forgetSecrets(): void {
-    this.#redact = undefined;
-  }
-
-  #redactor(): Redact {
-    return (this.#redact ??= redactor(secretsOf(this.#delivery.definition, this.job.args)));
   }
 
   onView(view: StatusView): void {

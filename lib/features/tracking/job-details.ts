@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import { ENCRYPTED, type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
 import { isLocked, type Keyring, openArguments } from '../../encryption/index.js';
-import { hasSensitiveArgs, type JobDefinition, secretsOf } from '../../jobs/index.js';
-import { displayed, MAX_LOG_LINES, redactor, storable } from '../../queue/index.js';
+import { type JobDefinition, mayHaveSecrets, Secrets } from '../../jobs/index.js';
+import { displayed, MAX_LOG_LINES, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import { type JobRecord, type JobStatus, statusOf, type StatusView, type StoredLog } from './job-record.js';
 import { type JobStartHistory, startHistoryOf } from './job-starts.js';
@@ -103,14 +103,15 @@ export function withoutSecrets(
   args: () => WireObject,
 ): JobRecord {
   const { group, metadata } = record;
-  if ((group ?? metadata) === undefined || !definition || !hasSensitiveArgs(definition)) return record;
+  if ((group ?? metadata) === undefined || !definition) return record;
   const opened = args();
+  if (!mayHaveSecrets(definition.args, opened)) return record;
   // Any value may be a secret. The next claim of a worker with the key restores them.
   if (isLocked(opened)) {
     const hidden = metadata && Object.fromEntries(Object.keys(metadata).map((key) => [key, ENCRYPTED]));
     return { ...record, group: group && ENCRYPTED, metadata: hidden };
   }
-  const redact = redactor(secretsOf(definition, opened));
+  const redact = Secrets.of(definition, opened).forStorage;
   return {
     ...record,
     group: group && redact(group),

@@ -6,6 +6,7 @@ import {
   UnknownJobException,
   UnserializableResultException,
 } from '../../contract/index.js';
+import { runningJob } from '../../jobs/index.js';
 import { exactResultOf } from '../../queue/index.js';
 import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import { cancelTracked } from './cancellation.js';
@@ -76,7 +77,8 @@ export class TrackedJob<Result = unknown> {
       throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
     if (error !== null) throw new UnserializableResultException(error.message);
     // Other callers in this process have the same view.
-    return exactResultOf(name, structuredClone(view.value as JobRecord), this.#records.keyring) as Result;
+    const stored = structuredClone(view.value as JobRecord);
+    return exactResultOf(name, stored, this.#records.keyring, runningJob()?.secrets) as Result;
   }
 
   /**

@@ -5,8 +5,9 @@ import {
 } from '../../contract/index.js';
 import { type Codec, plainCodec } from './built-in-codecs.js';
 import { CodecFailure } from './custom-codecs.js';
-import { assertNoPlaceholder, fieldValues } from './placeholders.js';
 import { containsSecretInstance } from './sensitive-marks.js';
+import { markedFields } from './marked-values.js';
+import { assertNoPlaceholder } from './placeholders.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { suggestArg } from './tagged-codec.js';
 import { InvalidValue } from './wire-value.js';
@@ -79,7 +80,8 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
           throw new CodecFailure('not marked, so its codec could store a secret unencrypted', '');
         }
         if (sensitive) assertNoPlaceholder(typeof value === 'string' ? [value, encoded] : encoded);
-        else if (sensitiveFields) assertNoPlaceholder(fieldValues(encoded, sensitiveFields));
+        else if (sensitiveFields)
+          assertNoPlaceholder(markedFields(encoded, sensitiveFields).map((field) => field.value));
         return encoded;
       } catch (error) {
         throw error instanceof BudgetExceeded ? error : pushError(settings, error, value);

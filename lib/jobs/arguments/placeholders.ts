@@ -1,16 +1,6 @@
-import { ENCRYPTED, type WireValue } from '../../contract/index.js';
+import { ENCRYPTED } from '../../contract/index.js';
 import { CodecFailure } from './custom-codecs.js';
 import { REDACTED } from './schema-output.js';
-import { TAG } from './tagged-codec.js';
-import { isWireObject } from './wire-value.js';
-
-/** Returns the values for which `redactFields()` shows a placeholder. */
-export function fieldValues(value: WireValue | undefined, fields: readonly string[]): readonly unknown[] {
-  if (!isWireObject(value)) return [value];
-  return Object.keys(value)
-    .filter((key) => fields.includes(key) || TAG.test(key))
-    .map((key) => (fields.includes(key) ? value[key] : fieldValues(value[key], fields)));
-}
 
 /** Throws if a secret was copied from a display. A job would sign a request with the placeholder, or send it as a password. */
 export function assertNoPlaceholder(secrets: unknown): void {

@@ -1,7 +1,7 @@
 // A job stores its schema's input, and its handler gets the output. These functions compare the two.
 import { inspect, isDeepStrictEqual, types } from 'node:util';
 import { findAtAnyTime } from '../../internal/past-clock.js';
-import { isPlainObject } from './wire-value.js';
+import { isPlainObject, type Path, valueAt } from './wire-value.js';
 
 export const REDACTED = '[redacted]';
 
@@ -77,14 +77,14 @@ export function secretParts(
   parse: Parse,
   input: unknown,
   output: unknown,
-  fields: readonly string[],
+  fields: readonly Path[],
 ): unknown[] {
   if (typeof output !== 'object' || output === null) return [output];
-  const named = fields.map((field): unknown => Reflect.get(output, field));
+  const named = fields.map((path) => valueAt(output, path));
   if (!isPlainObject(input)) return named;
   const added = Object.entries(output).filter(([key]) => !(key in input));
   if (added.length === 0) return named;
-  const open = partsOf(Object.entries(input).filter(([key]) => !fields.includes(key)));
+  const open = partsOf(Object.entries(input).filter(([key]) => !fields.some(([first]) => first === key)));
   const defaults = missingFields(parse, input);
   const computed = added
     .filter(([key, value]) => !defaults.has(key) || named.some((secret) => contains(value, secret)))
@@ -96,12 +96,10 @@ export function secretParts(
  * Reduces an input to what its output has too. A schema may strip or mask a secret, but it may also decrypt or add one, so
  * neither of the two is safe to show by itself.
  */
-export function commonPart(input: unknown, output: unknown, fields: readonly string[] = []): unknown {
+export function commonPart(input: unknown, output: unknown, fields: readonly Path[] = []): unknown {
   if (isDeepStrictEqual(input, output)) return input;
   // An older job may have a sensitive field under another name.
-  const secrets = partsOf(
-    fields.flatMap((field): unknown[] => [Object(input)[field], Object(output)[field]]),
-  );
+  const secrets = partsOf(fields.flatMap((path) => [valueAt(input, path), valueAt(output, path)]));
   /** `moved` has the values that the output holds in a new place. */
   const reduce = (stored: unknown, got: unknown, moved: ReadonlySet<unknown>): unknown => {
     if (typeof stored === 'string' && secrets.has(stored)) return got === undefined ? undefined : REDACTED;

@@ -7,9 +7,9 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
+import { rememberDecoded } from '../secrets/argument-secrets.js';
 import type { ArgumentPlan, SerializableClass } from './argument-plan.js';
 import { errorName } from './custom-codecs.js';
-import { rememberDecoded } from './redact.js';
 import { BudgetExceeded, SizeBudget } from './size-budget.js';
 
 /**

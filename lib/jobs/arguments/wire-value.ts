@@ -217,6 +217,13 @@ function nextLevel(level: number): number {
   );
 }
 
+/** The keys that lead to a nested value. */
+export type Path = readonly string[];
+
+export function valueAt(value: unknown, path: Path): unknown {
+  return path.reduce((outer, key) => Reflect.get(Object(outer), key), value);
+}
+
 /** Sets an own property. Assigning to `__proto__` would change the prototype instead. */
 export function putOwn<Value>(object: Record<string, Value>, key: string, value: Value): void {
   if (key === '__proto__') defineOwn(object, key, value);

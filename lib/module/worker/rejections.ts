@@ -1,4 +1,4 @@
-import { trackJobOwners } from '../../worker/index.js';
+import { keepJobOwners } from '../../worker/index.js';
 
 const EVENT = 'unhandledRejection';
 /** One process can call `runWorker()` several times. */
@@ -13,7 +13,7 @@ export function onFatalRejection(report: NodeJS.UnhandledRejectionListener): () 
   const listener: NodeJS.UnhandledRejectionListener = (error, promise) => {
     if (process.listeners(EVENT).every((each) => ownListeners.has(each))) report(error, promise);
   };
-  trackJobOwners();
+  keepJobOwners();
   ownListeners.add(listener);
   // A listener that was added with `once()` is gone after its call.
   process.prependListener(EVENT, listener);

@@ -17,6 +17,7 @@ import {
   type PushableJob,
   rebuildJob,
   redactArguments,
+  hideUsualNames,
   REDACTED,
   redactFields,
 } from '../../jobs/index.js';
@@ -231,7 +232,8 @@ function expectedArguments(args: object, target: JobDefinition | null): string {
   const entries = Object.entries(args).map(([name, value]) => {
     const plan = target?.args.find(({ property }) => property === name);
     if (plan === undefined || plan.sensitive) return `${name}: ${REDACTED}`;
-    return `${name}: ${shown(plan.sensitiveFields ? redactFields(value, plan.sensitiveFields) : value)}`;
+    const unmarked = plan.sensitiveFields ? redactFields(value, plan.sensitiveFields) : value;
+    return `${name}: ${shown(hideUsualNames({ [name]: unmarked })[name])}`;
   });
   return entries.join(', ');
 }

@@ -31,7 +31,7 @@ export interface ChunkSettings {
   readonly handler: ChunkHandler;
   readonly timeoutSeconds: number | null;
   /** The call belongs to none of its jobs, so it must not see their `AsyncLocalStorage` stores. */
-  inOwnContext<T>(work: () => T): T;
+  inOwnContext(work: () => Promise<void>): Promise<void>;
 }
 
 /**

@@ -2,7 +2,7 @@ import { type ChunkRequest, hasGroups } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { sleep, unlessAborted } from '../../internal/time.js';
-import type { ChunkHandler } from '../../jobs/index.js';
+import { type ChunkHandler, Secrets } from '../../jobs/index.js';
 import type { Feature, HeldDelivery } from '../../queue/index.js';
 import { attemptWithCrashes } from '../crashes/crash-limit.js';
 import type { Delivery } from '../delivery/delivery.js';
@@ -23,7 +23,7 @@ const NO_SLOT = "The job's chunk waited too long for a slot.";
 const NEXT_TO_SUSPECT = 'The job was fetched with a redelivered job that may crash the worker.';
 
 interface Actions {
-  inOwnContext<T>(work: () => T, owners: readonly Delivery[]): T;
+  inOwnContext(work: () => Promise<void>, owners: readonly Delivery[]): Promise<void>;
   /** Must add the delivery to the slots at once. Resolves when it has left them, and never rejects. */
   run(delivery: Delivery): Promise<void>;
   /** Never rejects. */
@@ -274,7 +274,9 @@ export class Chunks implements Feature {
     const { queue, handler, suspect } = gathering;
     const members = suspect === undefined ? gathering.members : [suspect];
     const timeoutSeconds = members[0]?.definition?.timeoutSeconds ?? null;
-    const inOwnContext = <T>(work: () => T): T => this.#actions.inOwnContext(work, members);
+    const inOwnContext = (work: () => Promise<void>) => this.#actions.inOwnContext(work, members);
+    // One error or reply of the call can quote all its jobs.
+    const secrets = new Secrets(members.map(({ definition, job }) => ({ definition, args: job.args })));
     const chunk = new Chunk(members, { handler, timeoutSeconds, inOwnContext });
     const now = performance.now();
     if (suspect === undefined) this.#remove(gathering);
@@ -283,6 +285,7 @@ export class Chunks implements Feature {
     queue.isOverdue = false;
     for (const delivery of members) {
       delivery.chunk = chunk;
+      delivery.secrets = secrets;
       delivery.takeSlot(now);
       void this.#actions.run(delivery).then(() => {
         chunk.stopWaitingFor(delivery);

@@ -17,7 +17,7 @@ import {
 } from '../../contract/index.js';
 import { must } from '../../internal/options.js';
 import { backoffMs, sleep } from '../../internal/time.js';
-import { cannotComplete, type CompleteOptions, secretsOf } from '../../jobs/index.js';
+import { cannotComplete, type CompleteOptions } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
 import { EarlierResult, storedResult } from '../../queue/reported-value.js';
 import { describeJob, errorFields, type WorkerLog } from '../report/log.js';
@@ -84,8 +84,12 @@ export class Completion {
     const backend = this.#backend();
     signal.throwIfAborted();
     if (state !== 'running') throw new StaleJobHandleException('ack', job.queue, job.id);
-    const secrets = () => secretsOf(definition, job.args);
-    const result = storedResult(job.class, options.result, secrets, this.#context.connection.keyring);
+    const result = storedResult(
+      job.class,
+      options.result,
+      this.#delivery.secrets,
+      this.#context.connection.keyring,
+    );
     const body = this.#markedBody(result);
     this.#callsInFlight += 1;
     try {
@@ -116,7 +120,7 @@ export class Completion {
   /** Returns the verdict that the job's mark calls for. `proposed` is the one that the end of the handler calls for. */
   async decide(proposed: Verdict): Promise<Verdict> {
     const delivery = this.#delivery;
-    const { job, definition } = delivery;
+    const { job } = delivery;
     this.#ended.abort();
     const error = 'error' in proposed ? proposed.error : undefined;
     const hasReturned = proposed.action === 'succeed';
@@ -132,7 +136,7 @@ export class Completion {
         if (!hasReturned || result.result !== undefined)
           delivery.handling = Promise.resolve(new EarlierResult(result));
         if (!hasReturned) {
-          const fields = errorFields(error, secretsOf(definition, job.args));
+          const fields = errorFields(error, delivery.secrets.forDisplay);
           this.#context.log.job('warn', 'job.threw-after-completion', job, delivery.durationMs, fields);
         }
         return SUCCEED;

@@ -13,7 +13,7 @@ import {
   type JobDefinition,
   JobDelivery,
   NOTHING_TO_DISPOSE,
-  secretsOf,
+  Secrets,
 } from '../../jobs/index.js';
 import type { byHook, Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
@@ -87,6 +87,8 @@ export class Delivery implements HeldDelivery {
   /** The handler has ended by itself, and not because it was asked to. */
   hasOwnOutcome = false;
   readonly definition: JobDefinition | null;
+  /** A chunk replaces them with those of all its jobs, before any of them starts. */
+  secrets: Secrets;
   readonly maxAttempts: number;
   /** Null unless the job can expire. It is in milliseconds since 1970. */
   expiresAt: number | null;
@@ -134,6 +136,7 @@ export class Delivery implements HeldDelivery {
     this.job = job;
     this.delivered = job;
     this.definition = registry.find(job.class);
+    this.secrets = Secrets.of(this.definition, job.args);
     this.maxAttempts = job.maxAttempts ?? options.maxAttempts;
     this.expiresAt = expiryOf(job, connection.backend.capabilities);
     this.#abort = new AbortState(job);
@@ -188,7 +191,7 @@ export class Delivery implements HeldDelivery {
         const disposal = this.scope?.dispose();
         if (disposal !== NOTHING_TO_DISPOSE) await disposal;
       } catch (error) {
-        log.job('error', 'job.disposal-failed', job, null, errorFields(error));
+        log.job('error', 'job.disposal-failed', job, null, errorFields(error, this.secrets.forDisplay));
       }
     }
   }
@@ -247,6 +250,7 @@ export class Delivery implements HeldDelivery {
     this.#assertMayStart();
     const instance = rebuild(this.definition, this.job);
     this.instance = instance;
+    this.secrets.readAgain(this.definition, this.job.args);
     this.#context.postponements.pace.rebuilt();
     if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
     const around = this.aroundHandler;
@@ -562,7 +566,7 @@ export class Delivery implements HeldDelivery {
   }
 
   warn(event: DeliveryWarning, call: string, error: unknown): void {
-    const fields = { call, ...errorFields(error, secretsOf(this.definition, this.job.args)) };
+    const fields = { call, ...errorFields(error, this.secrets.forDisplay) };
     this.#context.log.job('warn', event, this.job, null, fields);
   }
 

@@ -15,7 +15,6 @@ import {
 } from '../../contract/index.js';
 import { packageVersion } from '../../internal/app-version.js';
 import { backoffMs, sleep } from '../../internal/time.js';
-import { secretsOf } from '../../jobs/index.js';
 import type { FollowUps, QueueConnection, Verdict } from '../../queue/index.js';
 import type { AckCommit } from '../../state/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
@@ -76,11 +75,10 @@ export class SettlementSender {
 
   /** Nearly every first attempt is applied, so it costs one promise and not an async function. */
   #send(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
-    const { job, definition } = delivery;
+    const { job, secrets } = delivery;
     const { settler, backend } = this.#connection;
     const stored = followUpsOf(verdict)?.end;
     try {
-      const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
       const plain = settler.settlementOf(job, 'isResent' in verdict ? SUCCEED : verdict, secrets);
       if ('losesPlace' in verdict) Object.assign(plain, { losesPlace: true });
       if (delivery.isTakenBack && 'changes' in plain)

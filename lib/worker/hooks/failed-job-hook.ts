@@ -1,6 +1,6 @@
 import { isLocked } from '../../encryption/index.js';
 import { orUndefined } from '../../internal/or-undefined.js';
-import { type JobDefinition, secretsOf } from '../../jobs/index.js';
+import type { JobDefinition } from '../../jobs/index.js';
 import type { Feature, HeldDelivery } from '../../queue/index.js';
 import { rebuild } from '../delivery/verdict.js';
 import type { WorkerLog } from '../report/log.js';
@@ -8,12 +8,12 @@ import type { WorkerLog } from '../report/log.js';
 /** Calls a job's `@OnJobFailed()` method after a permanent failure. An error of that method is only logged. */
 export function failedJobHook(log: WorkerLog): Feature {
   const call = async (delivery: HeldDelivery, definition: JobDefinition, error: unknown): Promise<void> => {
-    const { job, scope } = delivery;
+    const { job, scope, secrets } = delivery;
     try {
       const instance = instanceOf(delivery, definition);
       if (instance !== null) await scope?.failed?.(instance, error);
     } catch (failure) {
-      log.observerFailed(`${definition.name}.failed`, failure, job, secretsOf(definition, job.args));
+      log.observerFailed(`${definition.name}.failed`, failure, job, secrets);
     }
   };
   return {

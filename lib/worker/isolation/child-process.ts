@@ -6,6 +6,7 @@ import { endsWithin, setDeadline } from '../../internal/deadline.js';
 import { killProcessTrees } from '../../internal/process-tree.js';
 import { relayLines } from '../../internal/relay-lines.js';
 import { isStopSignal } from '../../internal/signals.js';
+import type { Secrets } from '../../jobs/index.js';
 import { errorText } from '../../queue/index.js';
 import {
   Channel,
@@ -42,6 +43,7 @@ export interface Exit {
 export interface RunListener {
   onStarted(): void;
   readonly delivery: {
+    readonly secrets: Secrets;
     readonly timeLimit: { pause(): void; restart(): void } | null;
     onProgress(value: unknown): Promise<void> | undefined;
     onLog(line: string, dropped: number): void;
@@ -196,7 +198,11 @@ export class Child {
       },
       extend: (run, seconds) => get(run).extend(seconds),
       pauseFor: (run, ...args) => get(run).pauseFor(...args),
-      results: async (run) => flowResultsOf(await get(run).readResults()),
+      results: async (run) => {
+        const delivery = get(run);
+        return { results: flowResultsOf(await delivery.readResults()), secrets: delivery.secrets.received };
+      },
+      secrets: (run, received) => find(run)?.secrets.receive(received),
       backend: owner.backend,
     };
   }

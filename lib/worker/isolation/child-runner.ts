@@ -3,15 +3,16 @@ import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import { JobReconstructionException, QueuedJob } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { recordMakers } from '../../internal/promise-maker.js';
-import { cannotComplete, type JobDefinition, JobDelivery, rebuildJob, secretsOf } from '../../jobs/index.js';
 import {
-  cleanText,
-  type Redact,
-  redactor,
-  storedProgress,
-  storedResult,
-  TelemetryGuard,
-} from '../../queue/index.js';
+  cannotComplete,
+  type JobDefinition,
+  JobDelivery,
+  type JobOwner,
+  rebuildJob,
+  Secrets,
+  withEncryptedPaths,
+} from '../../jobs/index.js';
+import { cleanText, storedProgress, storedResult, TelemetryGuard } from '../../queue/index.js';
 import { throughMiddleware } from '../delivery/middleware.js';
 import { readable } from '../delivery/verdict.js';
 import type { WorkerDependencies } from '../options.js';
@@ -39,10 +40,9 @@ interface Dependencies extends Omit<WorkerDependencies, 'connection'> {
   readonly guard: ChildGuard;
 }
 
-interface Run {
+interface Run extends JobOwner {
   readonly id: number;
   readonly request: RunRequest;
-  readonly job: QueuedJob;
   readonly definition: JobDefinition | null;
   readonly log: WorkerLog;
   readonly controller: AbortController;
@@ -90,11 +90,19 @@ export class ChildRunner {
     const outcome = await new Promise<RunOutcome>((end, reject) => {
       const job = new QueuedJob({ queue, header, body, leaseSeconds, handle: null });
       const definition = registry.find(job.class);
-      const run = { id, request, job, definition, log, controller: new AbortController(), reports, end };
+      const secrets = Secrets.of(definition, withEncryptedPaths(body.args, request.encryptedPaths));
+      // The worker redacts what the job reports, so it needs the secrets of the results that the job reads here.
+      secrets.onReceived = (received) => parent.notify('secrets', id, received);
+      const controller = new AbortController();
+      const run = { id, request, job, definition, secrets, log, controller, reports, end };
       this.#current = run;
       guard.startJob(maxMemoryMb);
-      inCleanContext(() => this.#owner.run(run, () => inContext(() => this.#handle(run)))).then(end, reject);
+      inCleanContext(() => this.#owner.run(run, () => inContext(() => this.#handle(run))), [run]).then(
+        end,
+        reject,
+      );
     });
+    if (this.#current !== null) this.#current.hasEnded = true;
     this.#current = null;
     reports.flush();
     const after = this.#memory.usage(maxMemoryMb);
@@ -132,6 +140,7 @@ export class ChildRunner {
         if (definition === null) throw notInChild(job);
         const instance = rebuildJob(definition, job.body);
         isRebuilt = true;
+        run.secrets.readAgain(definition, job.args);
         const span = hooks.continueJob(job, request.carrier);
         return (returned = await hooks.within(span, job, () => scope.handle(instance)));
       });
@@ -140,7 +149,7 @@ export class ChildRunner {
       return outcomeOfResult(run, returned);
     } catch (error) {
       guard.endJob();
-      return { type: 'threw', error: packError(readable(error), redactorOf(run)), isRebuilt };
+      return { type: 'threw', error: packError(readable(error), run.secrets.forStorage), isRebuilt };
     } finally {
       await scope
         .dispose()
@@ -158,7 +167,7 @@ export class ChildRunner {
     const progressOf = (value: unknown) =>
       job.body.track === undefined ? null : storedProgress(job.class, value, (text) => text);
     const lineOf = (text: string): string =>
-      text.length > MAX_LINE_LENGTH ? cleanText(text, MAX_LINE_LENGTH, redactorOf(run)) : text;
+      text.length > MAX_LINE_LENGTH ? cleanText(text, MAX_LINE_LENGTH, run.secrets.forStorage) : text;
     return new JobDelivery({
       job,
       connection,
@@ -170,7 +179,11 @@ export class ChildRunner {
       complete: () => Promise.reject(cannotComplete(job.class)),
       onProgress: (value) => reports.progress(progressOf(value)),
       onLog: (line) => reports.log(lineOf(String(line))),
-      readResults: async () => resultsOf(await parent.call('results', id)),
+      readResults: async () => {
+        const { results, secrets } = await parent.call('results', id);
+        run.secrets.receive(secrets);
+        return resultsOf(results);
+      },
       pauseFor: (...args) => parent.call('pauseFor', id, ...args),
       warn: (event, call, error) => log.job('warn', event, job, null, { call, ...fieldsOf(error, run) }),
       warnOfObservable: (warning) => log.observableIgnored(warning),
@@ -199,7 +212,7 @@ export class ChildRunner {
     this.#current?.end({
       type: 'unhandled',
       origin,
-      error: packError(error, redactorOf(this.#current)),
+      error: packError(error, this.#current.secrets.forStorage),
       isOwn,
     });
   }
@@ -211,22 +224,14 @@ export class ChildRunner {
   }
 }
 
-function secretsOfRun(run: Run | null | undefined): readonly string[] {
-  return run ? secretsOf(run.definition, run.job.args) : [];
-}
-
-function redactorOf(run: Run): Redact {
-  return redactor(secretsOfRun(run));
-}
-
 function fieldsOf(error: unknown, ...runs: (Run | null | undefined)[]): ReturnType<typeof errorFields> {
-  return errorFields(error, runs.flatMap(secretsOfRun));
+  return errorFields(error, Secrets.forDisplayOfAll(runs.flatMap((run) => run?.secrets ?? [])));
 }
 
 /** The result is checked here, because its copy has lost the classes and functions that make it invalid. */
 function outcomeOfResult({ job, request }: Run, returned: unknown): RunOutcome {
   try {
-    return { type: 'returned', result: storedResult(job.class, returned, () => []) };
+    return { type: 'returned', result: storedResult(job.class, returned) };
   } catch (error) {
     const copy = request.copiesResult ? packResult(returned) : null;
     return { type: 'returnedUnstorable', copy, error: packError(error) };

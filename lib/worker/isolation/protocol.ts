@@ -12,7 +12,9 @@ export interface RunRequest {
   readonly worker: string;
   readonly queue: string;
   readonly header: JobHeader;
+  /** Its arguments are decrypted. */
   readonly body: JobBody;
+  readonly encryptedPaths: readonly (readonly string[])[];
   readonly leaseSeconds: number | null;
   readonly maxAttempts: number;
   readonly maxMemoryMb: number | undefined;
@@ -80,7 +82,9 @@ export interface ParentMethods {
   report(run: number, report: Report): Promise<void>;
   extend(run: number, seconds: number): Promise<void>;
   pauseFor(run: number, call: string, group: string | null, seconds: number): Promise<void>;
-  results(run: number): Promise<FlowResult[]>;
+  results(run: number): Promise<{ readonly results: FlowResult[]; readonly secrets: readonly string[] }>;
+  /** The job has received these secrets of other jobs. */
+  secrets(run: number, received: readonly string[]): void;
   backend(call: BackendCall): Promise<Packed>;
 }
 

@@ -5,7 +5,8 @@ import { deserialize, serialize } from 'node:v8';
 import * as nest from '@nestjs/common';
 import * as contract from '../../contract/index.js';
 import { orUndefined } from '../../internal/or-undefined.js';
-import { cleanText, type Redact } from '../../queue/index.js';
+import { UNREDACTED } from '../../jobs/index.js';
+import { cleanText } from '../../queue/index.js';
 
 /** The result of `pack()`, which a channel can send. Channels use JSON, because that is faster for their usual messages. */
 export type Packed = { readonly base64: string };
@@ -78,7 +79,7 @@ export function packResult(value: unknown): Packed | null {
 }
 
 /** Like `pack()`, but large strings and collections are shortened, and large buffers are left out. */
-export function packError(error: unknown, redact: Redact = (text) => text): Packed {
+export function packError(error: unknown, redact = UNREDACTED): Packed {
   return flatten(error, MAX_COPY_BYTES, (text, length) => cleanText(text, length, redact)) as Packed;
 }
 

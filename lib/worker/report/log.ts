@@ -1,5 +1,6 @@
 import type { QueuedJob } from '../../contract/index.js';
 import { formatDuration } from '../../internal/format.js';
+import { runningJob, type Secrets } from '../../jobs/index.js';
 import { failureOf } from '../../queue/index.js';
 
 /** The message of each log event about a job. It follows the job's name. */
@@ -163,8 +164,8 @@ export class WorkerLog {
   }
 
   /** Logs the error of a listener or hook that cannot affect the job. */
-  observerFailed(observer: string, error: unknown, job: QueuedJob | null, secrets?: readonly string[]): void {
-    const fields = { observer, ...errorFields(error, secrets) };
+  observerFailed(observer: string, error: unknown, job: QueuedJob | null, secrets?: Secrets): void {
+    const fields = { observer, ...errorFields(error, secrets?.forDisplay) };
     if (job === null) this.worker('warn', 'worker.observer-failed', fields);
     else this.job('warn', 'worker.observer-failed', job, null, fields);
   }
@@ -202,9 +203,9 @@ function detailOf(fields: Fields | undefined): string {
   return `: ${line}${line.length < text.length ? '…' : ''}`;
 }
 
-/** Returns an error as strings without `secrets`, so that a JSON logger shows it. Never throws. */
-export function errorFields(error: unknown, secrets?: readonly string[]) {
-  const failure = failureOf(error, 'fatal', secrets);
+/** Returns an error as strings, so that a JSON logger shows it. By default, they lack the secrets of the running job. Never throws. */
+export function errorFields(error: unknown, redact = runningJob()?.secrets.forDisplay) {
+  const failure = failureOf(error, 'fatal', redact);
   return { error: `${failure.error}: ${failure.message}`, stack: failure.stack };
 }
 

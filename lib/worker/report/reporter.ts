@@ -25,7 +25,6 @@ import {
   isGenerator,
   notSubscribed,
   redactArguments,
-  secretsOf,
 } from '../../jobs/index.js';
 import {
   EarlierResult,
@@ -90,12 +89,12 @@ export class Reporter {
   /** Logs a failure before its settlement. Only a permanent failure shows arguments, because the backend may drop them. */
   decided(delivery: HeldDelivery, verdict: Verdict): void {
     if (verdict.action === 'succeed' || verdict.action === 'discard') return;
-    const { job, definition, durationMs } = delivery;
+    const { job, definition, secrets, durationMs } = delivery;
     if ('warning' in verdict && verdict.warning != null) {
       this.#log.job('warn', 'job.backoff-refused', job, null, { warning: verdict.warning });
     }
     if (verdict.action === 'defer' || verdict.action === 'requeue' || verdict.action === 'park') return;
-    const { error, stack } = errorFields(verdict.error, secretsOf(definition, job.args));
+    const { error, stack } = errorFields(verdict.error, secrets.forDisplay);
     if (verdict.action === 'fail' && verdict.isRepeated) {
       this.#log.job('warn', 'job.already-failed', job, null, { cause: verdict.cause, error });
     } else if (verdict.action === 'fail') {
@@ -172,7 +171,7 @@ export class Reporter {
     delivery: HeldDelivery,
     verdict: Exclude<Verdict, { action: 'succeed' }>,
   ): AnyJobEvent | undefined {
-    const { job, definition, durationMs } = delivery;
+    const { job, definition, secrets, durationMs } = delivery;
     const fields = this.#fieldsOf(delivery);
     switch (verdict.action) {
       case 'discard':
@@ -189,7 +188,7 @@ export class Reporter {
           new EventData(delivery, this.#keyring),
         );
       case 'park': {
-        const { error: reason } = errorFields(verdict.error, secretsOf(definition, job.args));
+        const { error: reason } = errorFields(verdict.error, secrets.forDisplay);
         this.#log.job('log', 'job.parked', job, durationMs, { reason: reason.replace(/^Error: /, '') });
         return new JobDeferred(fields, verdict.error, verdict.delaySeconds);
       }
@@ -197,7 +196,7 @@ export class Reporter {
       case 'postpone':
       case 'requeue': {
         const event = verdict.action === 'requeue' ? 'job.given-back' : 'job.deferred';
-        const { error } = errorFields(verdict.error, secretsOf(definition, job.args));
+        const { error } = errorFields(verdict.error, secrets.forDisplay);
         const level = verdict.isRoutine ? 'debug' : 'log';
         this.#log.job(level, event, job, durationMs, { delaySeconds: verdict.delaySeconds, error });
         return new JobDeferred(fields, verdict.error, verdict.delaySeconds);
@@ -259,7 +258,12 @@ export class Reporter {
     error: unknown,
     delivery: HeldDelivery | null,
   ): void {
-    this.#log.observerFailed(`${provider.name}.${String(method)}`, error, delivery?.job ?? null);
+    this.#log.observerFailed(
+      `${provider.name}.${String(method)}`,
+      error,
+      delivery?.job ?? null,
+      delivery?.secrets,
+    );
   }
 }
 
@@ -299,9 +303,9 @@ export function endSpan(
   span: JobSpan | null,
   {
     job,
-    definition,
+    secrets,
     chunkWaitMs = 0,
-  }: Pick<HeldDelivery, 'job' | 'definition'> & { readonly chunkWaitMs?: number },
+  }: Pick<HeldDelivery, 'job' | 'secrets'> & { readonly chunkWaitMs?: number },
   verdict: Verdict,
   result: SettlementResult,
 ): void {
@@ -314,6 +318,6 @@ export function endSpan(
     jobFailed,
     ...(verdict.action === 'discard' && { cancelled: true }),
     ...(chunkWaitMs > 0 && { chunkWaitMs }),
-    secrets: () => secretsOf(definition, job.args),
+    redact: secrets.forDisplay,
   });
 }

@@ -13,7 +13,7 @@ import {
   JobRegistry,
   rebuildJob,
   redactArguments,
-  secretsOf,
+  Secrets,
 } from '../../../lib/jobs/index.js';
 import type { Session } from '../../../lib/testing/conformance/session.js';
 import { memory } from '../../../lib/backends/memory/memory.js';
@@ -138,7 +138,7 @@ describe.each(testedStores)('keys that name prototypes, on $name,', ({ open }) =
         expect(JSON.stringify(rebuilt.payload)).toBe(payload);
         expect(Object.getPrototypeOf(rebuilt)).toBe(Carry.prototype);
         redactArguments(definition, job.args);
-        secretsOf(null, job.args);
+        Secrets.of(null, job.args).forDisplay('text');
       }
       const acks = came.map(({ handle }) => ({ operation: 'ack', receipt: handle, followUps: [] }) as const);
       await session.backend.settle(acks);

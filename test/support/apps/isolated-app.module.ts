@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
 import vm from 'node:vm';
 import { type DynamicModule, Injectable, Logger } from '@nestjs/common';
 import {
@@ -150,6 +151,12 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
   },
   unstorable: () => ({ callback: fail }),
   results: async (delivery) => ({ ...(await delivery.results()) }),
+  quoteResults: async (delivery) => {
+    delivery.log(inspect(await delivery.results()));
+  },
+  quoteResult: async (delivery, queue) => {
+    delivery.log(inspect(await queue.job(delivery.metadata['source'] as string).result()));
+  },
   pause: (delivery) => delivery.pauseQueue({ seconds: 0.01 }),
   complete: (delivery) => delivery.complete({ transaction: {} }),
   push: async (_, queue) =>

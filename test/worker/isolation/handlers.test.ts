@@ -1,6 +1,6 @@
 // @module-tag no-server
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Job } from '../../../lib/index.js';
+import { Job, QueueAdmin } from '../../../lib/index.js';
 import { waitFor } from '../../support/eventually.js';
 import { Heavy, openSite, Plain, RELEASE, site, Workflow } from './site.js';
 
@@ -90,6 +90,19 @@ describe('in a child', () => {
     await expect
       .poll(() => flow.results(), { timeout: 45_000 })
       .toMatchObject({ second: { first: shared.worker.pid } });
+  });
+
+  test("the secrets in other jobs' results are redacted", async () => {
+    const flow = await shared.queue.flow({
+      first: new Plain({ act: 'report', secret }),
+      second: { job: new Heavy({ act: 'quoteResults' }), after: ['first'] },
+    });
+    await flow.wait();
+    const [first, second] = (await new QueueAdmin(shared.queue).batches.nodes(flow.id)).nodes;
+    const reader = await shared.push(new Heavy({ act: 'quoteResult' }), { metadata: { source: first.id } });
+    await reader.result();
+    for (const job of [shared.queue.job(second.id), reader])
+      expect((await job.details())!.log.lines[0].text).toContain("secret: '[redacted]'");
   });
 
   test('a pause reaches the worker, which checks it', async () => {

@@ -4,8 +4,9 @@ import { Socket } from 'node:net';
 import { BadRequestException } from '@nestjs/common';
 import { describe, expect, test } from 'vitest';
 import { DeferJobException } from '../../../lib/index.js';
-import { failureOf, redactor } from '../../../lib/queue/index.js';
+import { failureOf } from '../../../lib/queue/index.js';
 import { packError, packResult, unpack } from '../../../lib/worker/isolation/transfer.js';
+import { redactor } from '../../support/secrets.js';
 
 const sent = (value: unknown) => unpack(JSON.parse(JSON.stringify(packError(value))));
 
@@ -146,6 +147,6 @@ describe('a large error', () => {
   test('reveals no part of a secret where its message is shortened', () => {
     const secret = 's'.repeat(600_000);
     const copy = unpack(packError(new Error(`Cannot parse ${secret}`), redactor([secret])));
-    expect(failureOf(copy, 'fatal', [secret]).message).toBe('Cannot parse [redacted]');
+    expect(failureOf(copy, 'fatal', redactor([secret])).message).toBe('Cannot parse [redacted]');
   });
 });

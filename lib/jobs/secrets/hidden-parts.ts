@@ -1,0 +1,64 @@
+// A result that holds a secret is stored twice: exactly, and with `[redacted]` in place of each secret. So the job that receives
+// the result finds those secrets by comparing the copies.
+import { types } from 'node:util';
+import { REDACTED } from '../arguments/schema-output.js';
+import { isPlainObject } from '../arguments/wire-value.js';
+import { forEachText } from './argument-secrets.js';
+import { decodedForms } from './encodings.js';
+
+const WORD = /[\p{L}\p{N}_-]+/gu;
+
+/** Returns the strings that `shown` hides of `exact`. */
+export function hiddenParts(exact: unknown, shown: unknown): Set<string> {
+  const hidden = new Set<string>();
+  const compare = (value: unknown, copy: unknown): void => {
+    if (Array.isArray(value) && Array.isArray(copy)) {
+      value.forEach((each, index) => compare(each, copy[index]));
+    } else if (isPlainObject(value) && isPlainObject(copy)) {
+      const copyKeys = Object.keys(copy);
+      const keys = Object.keys(value);
+      keys.forEach((key, index) => {
+        // Keys that differ only by their secrets have become one key.
+        const copyKey = Object.hasOwn(copy, key) ? key : copyKeys.length === keys.length && copyKeys[index];
+        compare(key, copyKey || REDACTED);
+        compare(Reflect.get(value, key), copyKey === false ? REDACTED : Reflect.get(copy, copyKey ?? key));
+      });
+    } else if (typeof copy === 'string' && copy !== value && copy.includes(REDACTED)) {
+      if (typeof value === 'string') for (const part of hiddenIn(value, copy)) hidden.add(part);
+      else forEachText(types.isDate(value) ? value.toISOString() : value, (text) => hidden.add(text));
+    }
+  };
+  compare(exact, shown);
+  return hidden;
+}
+
+function hiddenIn(exact: string, shown: string): string[] {
+  const gaps = gapsBetween(shown.split(REDACTED), exact);
+  if (gaps !== null) return gaps.flatMap(decodedForms);
+  const shownWords = new Set(shown.match(WORD));
+  const words = decodedForms(exact).flatMap((form) => form.match(WORD) ?? []);
+  return [exact, ...words.filter((word) => !shownWords.has(word))];
+}
+
+/** Returns what the text has between the `kept` parts. It is null unless they fit in exactly one way. */
+function gapsBetween(kept: readonly string[], text: string): string[] | null {
+  const [first = '', last = ''] = [kept[0], kept.at(-1)];
+  if (!text.startsWith(first) || !text.endsWith(last)) return null;
+  const middle = kept.slice(1, -1);
+  const end = text.length - last.length;
+  const earliest: number[] = [];
+  const gaps: string[] = [];
+  let from = first.length;
+  for (const part of middle) {
+    const at = text.indexOf(part, from + 1);
+    if (at === -1) return null;
+    earliest.push(at);
+    gaps.push(text.slice(from, at));
+    from = at + part.length;
+  }
+  const isLatestToo = middle.every(
+    (part, index) =>
+      text.lastIndexOf(part, (earliest[index + 1] ?? end) - part.length - 1) === earliest[index],
+  );
+  return isLatestToo && from < end ? [...gaps, text.slice(from, end)] : null;
+}

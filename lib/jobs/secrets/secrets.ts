@@ -1,0 +1,144 @@
+import type { WireObject } from '../../contract/index.js';
+import type { ArgumentPlan } from '../arguments/argument-plan.js';
+import { forEachSecret, forEachText } from './argument-secrets.js';
+import { findInAnyEncoding } from './encodings.js';
+import { hiddenParts } from './hidden-parts.js';
+import { SecretIndex, withoutSecrets } from './secret-index.js';
+import { forEachNamedString } from './usual-names.js';
+
+/** Puts `[redacted]` in place of each secret. */
+export type Redact = (text: string) => string;
+
+export const UNREDACTED: Redact = (text) => text;
+
+/** The decrypted arguments of a job. If its class is null, all of them count as sensitive. */
+export interface JobArguments {
+  readonly definition: { readonly args: readonly ArgumentPlan[] } | null;
+  readonly args: WireObject;
+}
+
+/** For a display of a job whose class is unknown. Only the producer's encryption and the usual names then tell a secret. */
+export const NO_MARKS: JobArguments['definition'] = { args: [] };
+
+/**
+ * The secrets that a delivery knows, which every output of that delivery leaves out. They are:
+ *
+ * - the marked arguments of its job, and those that arrived encrypted
+ * - the same of the other jobs of its chunk, which share this object
+ * - the values of its sensitive steps
+ * - the secrets of other jobs, in the results and errors that it has received
+ *
+ * The arguments are read only when a text needs it, so a job that reports nothing pays nothing.
+ */
+export class Secrets {
+  /** Called with the secrets that are new in each received result. */
+  declare onReceived?: (secrets: readonly string[]) => void;
+  readonly #jobs: readonly JobArguments[];
+  #marked: SecretIndex | undefined;
+  #named: SecretIndex | undefined;
+  #received: Set<string> | undefined;
+
+  constructor(jobs: readonly JobArguments[] = []) {
+    this.#jobs = jobs;
+  }
+
+  static of(definition: JobArguments['definition'], args: WireObject): Secrets {
+    return new Secrets([{ definition, args }]);
+  }
+
+  /** Redacts for all of them at once. One after another, a short secret could break up a longer one, whose rest would then show. */
+  static forDisplayOfAll(all: readonly Secrets[]): Redact {
+    const indexes = [...new Set(all)].flatMap((each) => [each.#markedIndex, each.#namedIndex]);
+    return (text) => redacted(text, indexes);
+  }
+
+  get isEmpty(): boolean {
+    return this.#markedIndex.isEmpty;
+  }
+
+  get hasUsualNames(): boolean {
+    return !this.#namedIndex.isEmpty;
+  }
+
+  /** For what is stored: errors, results, progress and the job's log. */
+  get forStorage(): Redact {
+    return (text) => redacted(text, [this.#markedIndex]);
+  }
+
+  /** For logs, traces and displays. It also hides the arguments that have the usual names of secrets. */
+  get forDisplay(): Redact {
+    return (text) => redacted(text, [this.#markedIndex, this.#namedIndex]);
+  }
+
+  /** The secrets that have come from other jobs. */
+  get received(): readonly string[] {
+    return [...(this.#received ?? [])];
+  }
+
+  get hasReceived(): boolean {
+    return this.#received !== undefined;
+  }
+
+  /** Adds the strings and numbers in a value. */
+  add(value: unknown): void {
+    const index = this.#markedIndex;
+    forEachText(value, (text) => index.add(text));
+  }
+
+  /** Adds the secrets in another job's result, which are the parts that its redacted copy hides. */
+  receiveResult(exact: unknown, shown: unknown): void {
+    this.receive(hiddenParts(exact, shown));
+  }
+
+  receive(secrets: Iterable<string>): void {
+    const added = [...secrets].filter((secret) => !this.#received?.has(secret));
+    if (added.length === 0) return;
+    const received = (this.#received ??= new Set());
+    for (const secret of added) {
+      received.add(secret);
+      this.#markedIndex.add(secret);
+    }
+    this.onReceived?.(added);
+  }
+
+  /** Call when a job has been rebuilt. A custom codec may have made secrets that an earlier reading did not see. */
+  readAgain(definition: JobArguments['definition'], args: WireObject): void {
+    const index = this.#marked;
+    if (index !== undefined && definition?.args.some(({ codec }) => codec.isCustom))
+      forEachSecret(definition.args, args, (text) => index.add(text));
+  }
+
+  /** Returns the secrets that the strings and numbers of a value quote. */
+  foundIn(value: unknown): string[] {
+    const found = new Set<string>();
+    const note = (form: string): [] => {
+      for (const span of this.#markedIndex.spansIn(form)) found.add(form.slice(...span));
+      return [];
+    };
+    if (!this.isEmpty) forEachText(value, (text) => findInAnyEncoding(text, note));
+    return [...found];
+  }
+
+  get #markedIndex(): SecretIndex {
+    return (this.#marked ??= this.#indexOf(({ definition, args }, add) =>
+      forEachSecret(definition?.args ?? null, args, add),
+    ));
+  }
+
+  get #namedIndex(): SecretIndex {
+    return (this.#named ??= this.#indexOf(({ args }, add) => forEachNamedString(args, add)));
+  }
+
+  #indexOf(read: (job: JobArguments, add: (text: string) => void) => void): SecretIndex {
+    const index = new SecretIndex();
+    for (const job of this.#jobs) read(job, (text) => index.add(text));
+    return index;
+  }
+}
+
+function redacted(text: string, indexes: readonly SecretIndex[]): string {
+  if (indexes.every(({ isEmpty }) => isEmpty)) return text;
+  return withoutSecrets(text, (form) =>
+    indexes.flatMap((index) => (index.isEmpty ? [] : index.spansIn(form))),
+  );
+}
