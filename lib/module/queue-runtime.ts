@@ -26,6 +26,7 @@ import {
 } from '../queue/index.js';
 import { InlineRunner, isIsolatedProcess, watchedQueues } from '../worker/index.js';
 import { findIgnoredVariable } from './configuration/ignored-variables.js';
+import { assertNoMisplacedKeys } from './configuration/misplaced-keys.js';
 import type { Environment } from './configuration/variables.js';
 import { assertBackend, assertFactories, unknownConnection } from './connections.js';
 import { createConnection, linkConnections } from './features.js';
@@ -81,6 +82,7 @@ export abstract class QueueRuntime<Settings extends RuntimeSettings = RuntimeSet
     const ignored = await findIgnoredVariable(this.connections.all(), environment);
     if (ignored !== null) throw ignored;
     linkConnections(this.connections);
+    assertNoMisplacedKeys(this.connections.all(), process.env);
     // A factory may push while other providers do not exist yet, so each such push searches them again.
     this.#showTransactions(() => this.#transactionSources());
     const all = this.connections.all();
