@@ -6,7 +6,13 @@ import {
 } from '../contract/index.js';
 import { isLocked, MISSING_KEY_DELAY_SECONDS, whyLocked } from '../encryption/index.js';
 import { Secrets } from '../jobs/index.js';
-import type { DelayOption, QueueConnection, ReserveResult } from '../queue/index.js';
+import {
+  canReplace,
+  type DelayOption,
+  type QueueConnection,
+  type ReserveResult,
+  sendCopy,
+} from '../queue/index.js';
 import { SIGNAL_OPTION } from '../state/index.js';
 import type { Queue } from './queue.js';
 
@@ -95,7 +101,10 @@ export class QueueConsumer {
     if (!(error instanceof MissingEncryptionKeyException)) return this.fail(job, error);
     this.#connection.warnOnce(`A job on queue "${job.queue}" was requeued. ${error.message}`);
     const delaySeconds = Math.min(MISSING_KEY_DELAY_SECONDS, backend.capabilities.maxReleaseDelaySeconds);
-    return settler.requeue(job, { delaySeconds });
+    const isResent =
+      canReplace({ job, lease: null }, backend.capabilities, delaySeconds) &&
+      (await sendCopy(backend, job, delaySeconds));
+    return isResent ? settler.ack(job, []) : settler.requeue(job, { delaySeconds });
   }
 }
 

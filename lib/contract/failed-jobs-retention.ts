@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { type EntriesOf, must, type Schema, strictOptions } from '../internal/options.js';
+import type { Capabilities } from './capabilities.js';
 import { byQueue, MAX_DELAY_SECONDS } from './checks.js';
 
 /**
@@ -32,6 +33,26 @@ export interface FailedJobsRetention {
 /** Returns the retention of one queue, or null if none of its failed jobs are kept. */
 export function retentionOf(all: FailedJobsRetention | null, queue: string): FailedJobsRetention | null {
   return all?.queues !== undefined && Object.hasOwn(all.queues, queue) ? (all.queues[queue] ?? null) : all;
+}
+
+const DEFAULT_AGE_SECONDS = 30 * 24 * 3_600;
+/** Only `memory()` has a count by default. */
+export const MEMORY_FAILED_COUNT = 100_000;
+
+/** Whether a failed job of the queue stays at least as long as it does by default. The limits of a custom backend are unknown. */
+export function keepsFailedJobsLong(
+  {
+    capabilities,
+    failedJobsRetention,
+  }: { readonly capabilities: Capabilities; readonly failedJobsRetention?: FailedJobsRetention | null },
+  queue: string,
+): boolean {
+  if (failedJobsRetention === undefined) return capabilities.failedJobs !== 'no';
+  const retention = retentionOf(failedJobsRetention, queue);
+  const defaultCount = capabilities.durable ? Number.MAX_SAFE_INTEGER : MEMORY_FAILED_COUNT;
+  return (
+    retention !== null && retention.maxAgeSeconds >= DEFAULT_AGE_SECONDS && retention.maxCount >= defaultCount
+  );
 }
 
 const MAX_AGE = must('a positive number of seconds', v.pipe(v.number(), v.gtValue(0)));
@@ -70,7 +91,7 @@ function storable(maxAgeSeconds: number, maxCount: number): FailedJobsRetention 
 /** The `failedJobs` option of a backend. Its output is null when no failed jobs are kept. */
 export function failedJobsOption(
   defaultCount: number,
-  defaultAgeSeconds = 30 * 24 * 3_600,
+  defaultAgeSeconds = DEFAULT_AGE_SECONDS,
 ): Schema<FailedJobsRetention | null> {
   return v.pipe(
     v.optional(falseOr(retentionWith(defaultCount, defaultAgeSeconds)), {}),

@@ -54,7 +54,7 @@ export interface QueueBackend {
    */
   readonly watchingWorkers?: Set<WatchingWorker>;
   /**
-   * The option `failedJobs`, from which `doctor` tells how long a failed job needs its key.
+   * The option `failedJobs`. It tells how long a failed job needs its key, and whether a missing key may fail a job.
    *
    * @internal
    */

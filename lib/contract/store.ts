@@ -18,6 +18,8 @@ export interface NewJob {
   readonly runAt?: number | undefined;
   /** @internal A SQL backend rejects the job if a transaction blocks it for this long. */
   readonly maxLockWaitMs?: number;
+  /** @internal The job replaces a message, so a backend that counts attempts itself continues from those in `header`. */
+  readonly keepsAttempts?: true;
   /** The group in the job's body. Only a backend with the capability `groups` reads it. */
   readonly group?: string | undefined;
 }

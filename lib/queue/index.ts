@@ -12,6 +12,7 @@ export * from './pusher.js';
 export * from './queue-connection.js';
 export * from './receiver.js';
 export * from './reported-value.js';
+export * from './resend.js';
 export * from './settler.js';
 export * from './telemetry.js';
 export * from './transfer.js';

@@ -58,12 +58,13 @@ export function bytesOf(body: string, attributes: MessageAttributes): number {
   return bytes;
 }
 
-export function messageOf({ header, body: json, delaySeconds }: NewJob): OutgoingMessage {
+export function messageOf({ header, body: json, delaySeconds, keepsAttempts }: NewJob): OutgoingMessage {
   const body = escapeForbidden(json);
   // Defaults are left out, because SQS hashes every attribute and the SDK parses it at every receive.
   const attributes = {
     ...(header.v === ENVELOPE_VERSION ? {} : { v: number(header.v) }),
     ...(header.leaseSeconds === null ? {} : { leaseSeconds: number(header.leaseSeconds) }),
+    ...(keepsAttempts && header.attempts > 0 ? { earlierAttempts: number(header.attempts) } : {}),
     ...attributesForOtherReaders(json),
   };
   return { body, attributes, delaySeconds: Math.ceil(delaySeconds), bytes: bytesOf(body, attributes) };
@@ -87,17 +88,18 @@ export function fieldsOf(json: string): Readonly<Record<string, unknown>> {
 }
 
 /** The attributes that `headerOf()` reads. */
-export const HEADER_ATTRIBUTES = ['v', 'leaseSeconds'];
+export const HEADER_ATTRIBUTES = ['v', 'leaseSeconds', 'earlierAttempts'];
 
 /** A message on SQS cannot be changed, so the counters come from its receive count. Without that, it is malformed. */
 export function headerOf({ Attributes, MessageAttributes = {} }: Message): RawHeader {
   const receives = Attributes?.ApproximateReceiveCount;
   if (receives === undefined) return null;
-  const { v, leaseSeconds } = MessageAttributes;
+  const { v, leaseSeconds, earlierAttempts } = MessageAttributes;
+  const deliveries = Number(receives) + Number(earlierAttempts?.StringValue ?? 0);
   return {
     v: v === undefined ? ENVELOPE_VERSION : valueOf(v),
-    serial: Number(receives),
-    attempts: Number(receives) - 1,
+    serial: deliveries,
+    attempts: deliveries - 1,
     deferrals: 0,
     graceRounds: 0,
     leaseSeconds: leaseSeconds === undefined ? null : valueOf(leaseSeconds),
@@ -115,14 +117,14 @@ export function nameInArn(arn: string): string {
   return arn.slice(arn.lastIndexOf(':') + 1);
 }
 
-/** The attributes that `deadLetterCopy()` adds. */
-const FAILURE_ATTRIBUTES = ['failedQueue', 'failedSource', 'failedAt', 'failure'];
+/** The attributes that `deadLetterCopy()` adds, and the attempts, which a retry resets. */
+const DROPPED_BY_RETRY = ['failedQueue', 'failedSource', 'failedAt', 'failure', 'earlierAttempts'];
 
 /** Returns a dead letter as a new message for its queue. */
 export function retryCopy({ Body = '', MessageAttributes = {} }: Message): OutgoingMessage {
   const body = unexpiring(Body);
   const attributes = Object.fromEntries(
-    Object.entries(MessageAttributes).filter(([name]) => !FAILURE_ATTRIBUTES.includes(name)),
+    Object.entries(MessageAttributes).filter(([name]) => !DROPPED_BY_RETRY.includes(name)),
   );
   return { body, attributes, delaySeconds: 0, bytes: bytesOf(body, attributes) };
 }

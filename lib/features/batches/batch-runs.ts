@@ -10,7 +10,7 @@ import {
   EarlierResult,
   type Feature,
   type HeldDelivery,
-  LACKS_KEY,
+  noteMissingKey,
   type QueueConnection,
   type ReadRecord,
   type Verdict,
@@ -140,7 +140,7 @@ class Admission implements Feature {
       .then((graph) => graph.find((each) => each.index === index)?.after ?? [])
       .then((indexes) => readResults(records, id, indexes, delivery.secrets))
       .catch((error: unknown) => {
-        if (error instanceof MissingEncryptionKeyException) LACKS_KEY.set(delivery, true);
+        if (error instanceof MissingEncryptionKeyException) noteMissingKey(delivery);
         throw error;
       });
   }

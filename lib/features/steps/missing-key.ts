@@ -1,29 +1,24 @@
 // A missing key says nothing about a job, so it must write no failure to the journal, cancel no child and start no undo. Like any
-// other job, one with steps is postponed and fails after its grace, and a retry continues it. But a job that has undos or children
+// other job, one with steps is postponed, may fail after its grace, and a retry continues it. But a job that has undos or children
 // cannot fail without those effects, and neither can a child, whose parent would fail too. Such a job waits until its deadline.
-import { MISSING_KEY_DELAY_SECONDS } from '../../encryption/index.js';
 import { awaitsKey, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import type { Session, SessionParts } from './session.js';
 
 /** Returns the final verdict if a missing key has caused `given`. Once the deadline has passed, the job fails in the usual way. */
 export function waitForKey(
-  { steps }: SessionParts,
+  { steps, worker }: SessionParts,
   delivery: HeldDelivery,
   given: Verdict,
   session?: Session,
 ): Verdict | undefined {
   if (given.action === 'succeed' || !awaitsKey(delivery, given.error)) return undefined;
   const { job } = delivery;
-  const { connection } = steps.tracker;
-  const { freeDeferral, maxReleaseDelaySeconds } = connection.backend.capabilities;
+  const { freeDeferral } = steps.tracker.connection.backend.capabilities;
   const deadlineAt = ownDeadlineOf(session) ?? job.body.parent?.deadlineAt;
   if (deadlineAt === undefined) return given;
   if ((session?.now ?? Date.now()) >= deadlineAt) return given.action === 'fail' ? undefined : given;
-  // On other backends, a postponement spends an attempt.
-  if (given.action === 'postpone' && freeDeferral) return given;
-  connection.warnOnce(`A job ${job.class} waits until its deadline for a key. ${given.error.message}`);
-  const delaySeconds = Math.min(MISSING_KEY_DELAY_SECONDS, maxReleaseDelaySeconds);
-  return { action: 'requeue', error: given.error, delaySeconds };
+  const spendsNoAttempt = given.action === 'postpone' && (freeDeferral || given.needsCopy);
+  return spendsNoAttempt ? given : worker.postponements.untilKey(job, given.error);
 }
 
 /** Returns undefined if the job has neither undos nor children. */

@@ -1,6 +1,6 @@
 import { isDecryptionError, tryDecrypt } from '../../encryption/index.js';
 import { atEndOfTick } from '../../internal/time.js';
-import { LACKS_KEY } from '../../queue/index.js';
+import { noteMissingKey } from '../../queue/index.js';
 import { POLL_MS } from '../../state/index.js';
 import { Interruption, type Session } from './session.js';
 import { stepKeyOf, type StoredStep } from './stored-step.js';
@@ -211,7 +211,7 @@ export class Runner {
     );
     // The wait whose signal or child cannot be decrypted may have won the race, so no other wait may end either.
     if (isDecryptionError(over)) {
-      LACKS_KEY.set(this.#session.delivery, true);
+      noteMissingKey(this.#session.delivery);
       this.halt(over);
       return false;
     }

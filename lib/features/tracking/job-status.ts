@@ -293,12 +293,14 @@ export function discarded(running: JobRecord, now: number, end: StartEnd = {}): 
 /** The job will be delivered again. */
 export function waitingAgain(
   running: JobRecord,
-  { action, delaySeconds }: Extract<Verdict, { delaySeconds: number }>,
+  verdict: Extract<Verdict, { delaySeconds: number }>,
   { outcome, error }: StartEnd,
   { freeDeferral }: Claimant['capabilities'],
   now: number,
 ): JobRecord {
-  const isSpent = action === 'retry' || (action !== 'requeue' && !freeDeferral);
+  const { action, delaySeconds } = verdict;
+  const isFree = freeDeferral || action === 'requeue' || 'needsCopy' in verdict;
+  const isSpent = action === 'retry' || !isFree;
   const end = { outcome, error, finishedAt: now };
   return {
     ...running,

@@ -8,9 +8,8 @@ import {
   type ReturnSettlement,
   type Settlement,
 } from '../../contract/index.js';
-import type { HeldDelivery, Verdict } from '../../queue/index.js';
+import { canResend, copyOf, hasNeverStarted, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
-import { canResend, copyOf, hasNeverStarted } from './resend.js';
 import { fail } from './verdict.js';
 
 export interface ExpiringDelivery extends HeldDelivery {

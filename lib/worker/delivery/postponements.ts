@@ -1,5 +1,11 @@
 // Old and new code run together during a deploy, so a job that one worker cannot rebuild waits for another (ADR 0013).
-import { marksOf, nowOn, type QueueBackend, type QueuedJob } from '../../contract/index.js';
+import {
+  keepsFailedJobsLong,
+  marksOf,
+  nowOn,
+  type QueueBackend,
+  type QueuedJob,
+} from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
 import { PostponementPace } from './postponement-pace.js';
 
@@ -20,6 +26,8 @@ const MANY_TRANSITIONS = 80;
 
 const LOG_INTERVAL_MS = 60_000;
 const MAX_LOGGED_NAMES = 20;
+
+type Postponement = Extract<Verdict, { action: 'postpone' }>;
 
 interface Options {
   readonly schemaGraceSeconds: number;
@@ -87,12 +95,31 @@ export class Postponements {
     return this.#postpone(job, error, LONGEST_GRACE_SECONDS);
   }
 
+  /**
+   * For a job whose key this worker lacks. Returns null after its grace, but only where its failure would be kept for an
+   * operator's retry. Anywhere else a failure could delete the job, so it keeps waiting.
+   */
+  untilKeyOrGrace(job: QueuedJob, error: unknown): Verdict | null {
+    // A copy has no rounds, so its grace counts from when the job became ready.
+    const readyMs = nowOn(this.#backend) - (job.body.readyAt ?? job.pushedAt.getTime());
+    const isCopied =
+      !this.#backend.capabilities.freeDeferral && readyMs < this.#options.schemaGraceSeconds * 1_000;
+    const mayFail = !isCopied && keepsFailedJobsLong(this.#backend, job.queue);
+    return mayFail ? this.withinGrace(job, error) : this.untilKey(job, error);
+  }
+
+  /** For a job that waits for its key however long that takes. It spends no attempt on any backend. */
+  untilKey(job: QueuedJob, error: unknown): Verdict {
+    const verdict = this.#postpone(job, error, Infinity) as Postponement;
+    return this.#backend.capabilities.freeDeferral ? verdict : { ...verdict, needsCopy: true };
+  }
+
   /** Call when a job has failed permanently, so that an operator's retry gets a new grace. */
   forget({ id }: QueuedJob): void {
     this.#seen.delete(id);
   }
 
-  #postpone(job: QueuedJob, error: unknown, graceSeconds: number): Verdict | null {
+  #postpone(job: QueuedJob, error: unknown, graceSeconds: number): Postponement | null {
     const { capabilities } = this.#backend;
     const now = nowOn(this.#backend);
     const { serial, attempts, deferrals } = job.header;
@@ -112,9 +139,9 @@ export class Postponements {
     const wantedSeconds = isWholeRound ? ROUND_SECONDS : this.#delaySeconds(waitedSeconds);
     const delaySeconds = Math.min(wantedSeconds, capabilities.maxReleaseDelaySeconds);
     // The first round is stored at once, so that lists show the job as postponed.
-    const nextRounds = isWholeRound
-      ? rounds + 1
-      : Math.max(rounds, Math.floor(waitedSeconds / ROUND_SECONDS), 1);
+    const waitedRounds = isWholeRound ? rounds + 1 : Math.floor(waitedSeconds / ROUND_SECONDS);
+    // An endless wait stores no more. It would use up the grace that a worker with the key gives a job of an unknown class.
+    const nextRounds = Math.max(rounds, 1, graceSeconds === Infinity ? 0 : waitedRounds);
     this.#remember(job, { at: now, serial, rounds: nextRounds, runs, waitedSeconds, delaySeconds });
     return {
       action: 'postpone',

@@ -92,7 +92,9 @@ export function verdictOnError(
     if (job.attempts >= maxAttempts) postponements.forget(job);
     return verdictOnFailure(delivery, error, circumstances);
   };
-  const postponed = postponements.withinGrace(job, notRebuilt);
+  const postponed = awaitsKey(delivery, error)
+    ? postponements.untilKeyOrGrace(job, error)
+    : postponements.withinGrace(job, notRebuilt);
   // Workers report only the names of their classes, and not their arguments.
   const asking = postponed === null && definition === null ? hasWorkerFor(job) : undefined;
   const conclude = (verdict: Verdict | null) => (verdict ? postponements.whenDue(job, verdict) : giveUp());

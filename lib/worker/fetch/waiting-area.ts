@@ -1,9 +1,9 @@
 import type { Capabilities, QueueBackend } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { InFlight } from '../../internal/in-flight.js';
+import { canResend, sendCopy } from '../../queue/index.js';
 import type { Chunks } from '../chunks/chunks.js';
 import type { Delivery } from '../delivery/delivery.js';
-import { canResend, sendCopy } from '../delivery/resend.js';
 import type { RequeueOptions } from '../delivery/verdict.js';
 import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';

@@ -1,51 +1,41 @@
-import { MissingEncryptionKeyException, nowOn, settingOf } from '../../contract/index.js';
+import { MissingEncryptionKeyException, settingOf } from '../../contract/index.js';
+import { type DecryptionError, hasPlainSecrets, whyLocked } from '../../encryption/index.js';
 import {
-  type DecryptionError,
-  hasPlainSecrets,
-  MISSING_KEY_DELAY_SECONDS,
-  whyLocked,
-} from '../../encryption/index.js';
-import {
+  canReplace,
   type Feature,
   type HeldDelivery,
-  LACKS_KEY,
+  noteMissingKey,
   type QueueConnection,
+  sendCopy,
   type Verdict,
 } from '../../queue/index.js';
-import { canResend, sendCopy } from '../delivery/resend.js';
-import { fail, requeue } from '../delivery/verdict.js';
-import type { WorkerContext } from '../options.js';
+import { fail } from '../delivery/verdict.js';
 
 /** A missing key may come with the next deploy, so the job is postponed like one of an unknown class. Changed data never heals. */
 export async function verdictOnLock(delivery: HeldDelivery, error: DecryptionError): Promise<Verdict> {
   if (!(error instanceof MissingEncryptionKeyException)) return fail(error, 'fatal');
-  LACKS_KEY.set(delivery, true);
+  noteMissingKey(delivery);
   return delivery.verdictOn(error);
 }
 
 /** Keeps a job whose arguments cannot be decrypted from its middleware and its handler, and reports a producer without a key. */
-export function encryptedJobs(connection: QueueConnection, { options }: WorkerContext): Feature {
+export function encryptedJobs(connection: QueueConnection): Feature {
   const { keyring, backend } = connection;
 
-  /** On SQS, each postponement spends an attempt, and a worker with the key would take four of them for crashes. A new message is free. */
-  const hold = async (delivery: HeldDelivery, error: DecryptionError): Promise<Verdict> => {
-    const { job } = delivery;
-    const waitedMs = nowOn(backend) - (job.body.readyAt ?? job.pushedAt.getTime());
-    const mayResend =
-      error instanceof MissingEncryptionKeyException &&
-      waitedMs < options.schemaGraceSeconds * 1_000 &&
-      canResend(delivery, backend.capabilities, MISSING_KEY_DELAY_SECONDS);
-    if (!mayResend || !(await sendCopy(backend, job, MISSING_KEY_DELAY_SECONDS)))
-      return verdictOnLock(delivery, error);
-    connection.warnOnce(`A job ${job.class} was requeued. ${error.message}`);
-    return requeue(error, { delaySeconds: MISSING_KEY_DELAY_SECONDS, isResent: true, isRoutine: true });
+  /** On SQS each delivery counts as an attempt, and a message expires. A copy has neither this delivery nor that age. */
+  const replaceMessage: Feature['afterRun'] = (delivery, verdict) => {
+    if (!('needsCopy' in verdict) || verdict.isResent) return undefined;
+    if (!canReplace(delivery, backend.capabilities, verdict.delaySeconds)) return undefined;
+    return sendCopy(backend, delivery.job, verdict.delaySeconds).then((isStored) =>
+      isStored ? { ...verdict, isResent: true } : undefined,
+    );
   };
 
   return {
     beforeRun(delivery) {
       const { job, definition } = delivery;
       const error = whyLocked(keyring, job.args);
-      if (error !== null) return hold(delivery, error);
+      if (error !== null) return verdictOnLock(delivery, error);
       if (keyring.encrypts && definition !== null && hasPlainSecrets(definition, job.body.args)) {
         connection.warnOnce(
           `A job ${job.class} was stored with unencrypted sensitive arguments. That is expected if it was pushed before ` +
@@ -55,5 +45,6 @@ export function encryptedJobs(connection: QueueConnection, { options }: WorkerCo
       }
       return undefined;
     },
+    ...(!backend.capabilities.freeDeferral && { afterRun: replaceMessage }),
   };
 }

@@ -35,7 +35,7 @@ export function workerFeatures(
     ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
     ...features,
     skipCompleted(log),
-    encryptedJobs(connection, worker),
+    encryptedJobs(connection),
     crashLimit(options.crashAllowance, backend.capabilities, log),
     alone,
     chunks,

@@ -194,7 +194,10 @@ export function postponements(seen: Observed): Verdict | null {
     sample && workers.every((each) => each.name !== sample.worker || Number(each.startedAt) > sample.at);
   if (workers.length > 0 && lacking === 0 && isDeployed) return null;
   const keyId = missingKeyIdIn(`${jobs[0]?.error?.message} ${sample?.error}`);
-  const isCanary = lacking > 0 && lacking < workers.length;
+  // The workers that have the class cannot run the job either, unless one of them has the key.
+  const isLockedForAll =
+    keyId !== undefined && !workers.some((each) => mayRun(each, queue, name) && each.keyIds?.includes(keyId));
+  const isCanary = lacking > 0 && lacking < workers.length && !isLockedForAll;
   const isNew =
     jobs.length > 0 && jobs.every(({ pushedAt }) => pushedAt && secondsSince(pushedAt) < waitedSeconds);
   const verdict = (reason: string, fix: string): Verdict => ({

@@ -6,31 +6,37 @@ import {
   type NewJob,
   type QueueBackend,
   type QueuedJob,
-} from '../../contract/index.js';
-import type { HeldDelivery } from '../../queue/index.js';
+} from '../contract/index.js';
+import type { HeldDelivery } from './feature.js';
 
 /** Whether the job is on its first attempt, and this delivery has not reached its handler. */
 export function hasNeverStarted({ job, instance }: HeldDelivery): boolean {
   return instance === null && job.attempts === 1;
 }
 
-/** A new message starts at its first attempt, so only a job on its first attempt can be replaced. */
-export function canResend(
-  delivery: HeldDelivery,
+/** Whether a new message can take the place of this one. A backend with unique keys would reject it as a duplicate. */
+export function canReplace(
+  { job, lease }: Pick<HeldDelivery, 'job' | 'lease'>,
   { freeDeferral, maxPushDelaySeconds }: Capabilities,
-  delaySeconds = 0,
+  delaySeconds: number,
 ): boolean {
   if (freeDeferral || delaySeconds > maxPushDelaySeconds) return false;
-  const { job, lease } = delivery;
-  const isHeld = lease === null || performance.now() < lease.endsAt;
-  return hasNeverStarted(delivery) && isHeld && job.header.uniqueKey === null;
+  return job.header.uniqueKey === null && (lease === null || performance.now() < lease.endsAt);
+}
+
+/** A custom backend or an older worker starts a new message at its first attempt, so routine requeues replace no later one. */
+export function canResend(delivery: HeldDelivery, capabilities: Capabilities, delaySeconds = 0): boolean {
+  return hasNeverStarted(delivery) && canReplace(delivery, capabilities, delaySeconds);
 }
 
 export function copyOf(job: QueuedJob, delaySeconds: number, body = job.body): NewJob {
+  const envelope = encodeEnvelope(body, job.header);
   return {
     id: job.id,
     queue: job.queue,
-    ...encodeEnvelope(body, job.header),
+    header: { ...envelope.header, attempts: job.header.attempts },
+    body: envelope.body,
+    keepsAttempts: true,
     delaySeconds,
     group: body.group,
   };
