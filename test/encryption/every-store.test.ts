@@ -1,19 +1,9 @@
 // Plants a different marker in each place that can hold a secret, and searches all that any store is ever sent.
-import { Socket } from 'node:net';
-import Sqlite from 'better-sqlite3';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { type BackendFactory, defineJob, Job, type JobDelivery, Sensitive } from '../../lib/index.js';
+import { describe, expect, test } from 'vitest';
+import { defineJob, Job, type JobDelivery, Sensitive } from '../../lib/index.js';
 import { waitFor } from '../support/eventually.js';
-import { wrap } from '../support/feature-fixture.js';
-import { BACKENDS } from '../support/feature-sites.js';
-import { isTested } from '../support/servers.js';
-import { connect, KEY, keyed, reveals } from './support.js';
-
-const SITES = [
-  ...['memory', 'sqlite', 'postgres', 'mariadb', 'mysql', 'redis'].map((name) => [name, name]),
-  ['rabbitmq', 'postgres'],
-  ['sqs', 'postgres'],
-].filter((names) => names.every((name) => isTested(name)));
+import { KEY, reveals } from './support.js';
+import { SITES, watchedStores } from './watched-stores.js';
 
 const ARGUMENTS = [
   'waiting',
@@ -52,49 +42,6 @@ const send = (place: string) => new Send(place, markerOf(place));
 const SendField = defineJob('send-field', { sensitive: ['token'] });
 const Order = defineJob('order', { steps: true, sensitive: ['token'] });
 const Collect = defineJob('collect');
-
-/** Records the bytes that reach a server, the values that reach SQLite, and the calls that reach the memory backend. */
-function recordWrites() {
-  const written: string[] = [];
-  const record = (target: object, method: string, textOf: (args: unknown[]) => string) => {
-    const original = target[method];
-    const spy = vi.spyOn(target, method).mockImplementation(function (...args) {
-      written.push(textOf(args));
-      return original.apply(this, args);
-    });
-    onTestFinished(() => spy.mockRestore());
-  };
-  const asJson = (args) =>
-    JSON.stringify(args, (key, value) => (key === 'receipt' || typeof value === 'bigint' ? '' : value));
-  record(Socket.prototype, 'write', ([chunk]) => Buffer.from(chunk).toString('latin1'));
-  const database = new Sqlite(':memory:');
-  for (const method of ['run', 'get', 'all'])
-    record(Object.getPrototypeOf(database.prepare('select 1')), method, asJson);
-  database.close();
-  const intercept = (_, call, args) => (written.push(asJson(args)), call());
-  return { written, intercept };
-}
-
-async function openApplication(jobs: string, state: string, keys: string[], intercept) {
-  const prepare = (name: string): Promise<BackendFactory> =>
-    BACKENDS[name]((undo) => onTestFinished(async () => void (await undo())));
-  const featureOptions = {
-    ...(jobs === state ? { stateStore: true } : { stateStore: 'store', outbox: 'store' }),
-    track: { args: true },
-    monitoring: true,
-    ...keyed(...keys),
-  };
-  const factory = await prepare(jobs);
-  return connect({
-    async default(context) {
-      const backend = Object.assign(await factory(context), { featureOptions });
-      if (jobs !== 'memory') return backend;
-      const store = wrap(backend.stateStore(), {}, intercept);
-      return wrap(backend, { stateStore: () => store }, intercept);
-    },
-    ...(jobs !== state && { store: await prepare(state) }),
-  });
-}
 
 /** Runs every feature. Returns what the application's code got, by place. */
 async function runFeatures({ queue, admin, schedules, workers, handle }, canListFailures: boolean) {
@@ -197,8 +144,8 @@ async function runFeatures({ queue, admin, schedules, workers, handle }, canList
 
 describe.each(SITES)('on %s with the state in %s', (jobs, state) => {
   async function revealedWith(...keys: string[]): Promise<string[]> {
-    const { written, intercept } = recordWrites();
-    const app = await openApplication(jobs, state, keys, intercept);
+    const { written, open } = await watchedStores(jobs, state, keys);
+    const app = await open();
     await runFeatures(app, jobs !== 'sqs');
     await app.close();
     const text = written.join('');

@@ -1,4 +1,4 @@
-import { Module } from '@nestjs/common';
+import { Module, type Provider } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { createBullBoard } from '@bull-board/api';
 import { ExpressAdapter } from '@bull-board/express';
@@ -9,10 +9,15 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { bullBoardQueues } from '../../../lib/bull-board.js';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../../lib/health.js';
 import {
+  defineJob,
   Handle,
   Job,
   JobDelivery,
+  JobFailedPermanently,
+  JobHandler,
+  JobReleased,
   KinetisQueueModule,
+  OnJobEvent,
   OnJobFailed,
   provideJobs,
   Sensitive,
@@ -77,6 +82,11 @@ class Gone {
   handle(): void {}
 }
 
+const INVITED = ['alice', 'bruno', 'chloe'];
+const defineInvite = (sensitive: ['code'] | false) =>
+  defineJob<{ to: string; code: string }>('invite', { queue: QUEUE, maxAttempts: 1, sensitive });
+const [MarkedInvite, UnmarkedInvite] = [defineInvite(['code']), defineInvite(false)];
+
 function newPay(): Pay {
   const { within, cause, bundled, name, padded, nested, key, part, token } = SECRETS;
   const secrets = [within, cause, bundled, name, padded, { deep: [nested] }, key];
@@ -117,6 +127,78 @@ function whereIs(part: string, text: string): string {
   return at === -1 ? 'nowhere' : text.slice(Math.max(0, at - 300), at + 100);
 }
 
+interface Story {
+  readonly providers: Provider[];
+  readonly keys?: string[];
+  /** Returns how many jobs will fail. */
+  push(queue: Queue, hasUniqueKeys: boolean): Promise<number>;
+}
+
+/** Lets jobs fail, and returns everything that the application has said about them. */
+async function outputsOf(store: TestStore, { providers, keys, push }: Story): Promise<string> {
+  const opened = await store.harness.open({ leaseSeconds: 600 });
+  const telemetry = new TelemetryFixture();
+  const log = new LogLines();
+  const { backend } = opened;
+  const { unique, failedJobs } = backend.capabilities;
+  if (keys) Object.assign(backend, { featureOptions: { ...backend.featureOptions, encryption: { keys } } });
+  const eventArgs: unknown[] = [];
+  class Listener {
+    @OnJobEvent(JobReleased, JobFailedPermanently)
+    keep({ args }: JobReleased | JobFailedPermanently): void {
+      eventArgs.push(args);
+    }
+  }
+  @Module({
+    imports: [
+      KinetisQueueModule.forRoot({
+        connections: { default: async () => backend },
+        worker: { queues: [QUEUE], schemaGraceSeconds: 0 },
+        telemetry: telemetry.telemetry({ recordExceptions: true }),
+      }),
+      KinetisQueueHealthModule,
+    ],
+    providers: [...providers, Listener],
+  })
+  class AppModule {}
+  const app = await NestFactory.createApplicationContext(AppModule, { logger: log, abortOnError: false });
+  onTestFinished(async () => {
+    await app.close();
+    await opened.close();
+  });
+  const count = await push(app.get(Queue), unique);
+  await waitFor('all to fail', () => log.event('job.failed').length >= count);
+  const said = [everythingIn(log.lines)];
+  if (failedJobs !== 'no') {
+    const { failed } = await app.resolve(QueueAdmin);
+    // The log comes first: the last line of a job that cannot be kept should be there whatever happens to it.
+    const jobs = await waitFor('all to be kept', async () => {
+      const page = await failed.list({ queue: QUEUE });
+      return page.jobs.length === count && page.jobs;
+    });
+    said.push(everythingIn(jobs.map(({ failure }) => failure)));
+    said.push(await boardAnswers(app));
+    // The next story uses the same store, perhaps with other marks.
+    await failed.flush({ queue: QUEUE });
+  }
+  const health = app.get(QueueHealthIndicator, { strict: false });
+  said.push(everythingIn(await health.backlogCheck('queue', { queue: QUEUE, maxWaiting: 0 })));
+  const spans = telemetry.spans.map(({ name, attributes, events, status }) => ({
+    name,
+    attributes,
+    events,
+    status,
+  }));
+  expect(spans.length).toBeGreaterThan(2);
+  said.push(everythingIn(spans));
+  for (const metric of ['messaging.client.sent.messages', 'messaging.process.duration']) {
+    said.push(everythingIn(await telemetry.measured(metric)));
+  }
+  expect(eventArgs.length).toBeGreaterThan(0);
+  said.push(everythingIn(eventArgs));
+  return said.join('\n');
+}
+
 describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
   let store: TestStore;
   beforeAll(async () => {
@@ -125,58 +207,15 @@ describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
   afterAll(() => store.close());
 
   test('leave no secret in logs, health, traces, metrics, the failed store’s errors and the board', async () => {
-    const opened = await store.harness.open({ leaseSeconds: 600 });
-    const telemetry = new TelemetryFixture();
-    const log = new LogLines();
-    const { backend } = opened;
-    const { unique, failedJobs } = backend.capabilities;
-    @Module({
-      imports: [
-        KinetisQueueModule.forRoot({
-          connections: { default: async () => backend },
-          worker: { queues: [QUEUE], schemaGraceSeconds: 0 },
-          telemetry: telemetry.telemetry({ recordExceptions: true }),
-        }),
-        KinetisQueueHealthModule,
-      ],
-      providers: [...provideJobs(Pay)],
-    })
-    class AppModule {}
-    const app = await NestFactory.createApplicationContext(AppModule, { logger: log, abortOnError: false });
-    onTestFinished(async () => {
-      await app.close();
-      await opened.close();
+    const text = await outputsOf(store, {
+      providers: provideJobs(Pay),
+      async push(queue, hasUniqueKeys) {
+        const metadata = { customer: SECRETS.metadata };
+        await queue.push(newPay(), { metadata, ...(hasUniqueKeys ? { uniqueKey: SECRETS.uniqueKey } : {}) });
+        await queue.push(new Gone(SECRETS.forged), { metadata });
+        return 2;
+      },
     });
-    const queue = app.get(Queue);
-    const metadata = { customer: SECRETS.metadata };
-    await queue.push(newPay(), { metadata, ...(unique ? { uniqueKey: SECRETS.uniqueKey } : {}) });
-    await queue.push(new Gone(SECRETS.forged), { metadata });
-    await waitFor('both to fail', () => log.event('job.failed').length >= 2);
-    const said = [everythingIn(log.lines)];
-    if (failedJobs !== 'no') {
-      const { failed } = await app.resolve(QueueAdmin);
-      // The log comes first: the last line of a job that cannot be kept should be there whatever happens to it.
-      const jobs = await waitFor('both to be kept', async () => {
-        const page = await failed.list({ queue: QUEUE });
-        return page.jobs.length === 2 && page.jobs;
-      });
-      said.push(everythingIn(jobs.map(({ failure }) => failure)));
-      said.push(await boardAnswers(app));
-    }
-    const health = app.get(QueueHealthIndicator, { strict: false });
-    said.push(everythingIn(await health.backlogCheck('queue', { queue: QUEUE, maxWaiting: 0 })));
-    const spans = telemetry.spans.map(({ name, attributes, events, status }) => ({
-      name,
-      attributes,
-      events,
-      status,
-    }));
-    expect(spans.length).toBeGreaterThan(2);
-    said.push(everythingIn(spans));
-    for (const metric of ['messaging.client.sent.messages', 'messaging.process.duration']) {
-      said.push(everythingIn(await telemetry.measured(metric)));
-    }
-    const text = said.join('\n');
     expect(text).toContain('[redacted]');
     expect(text).toContain('visible-argument');
     for (const [name, secret] of Object.entries(SECRETS)) {
@@ -185,6 +224,29 @@ describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
       }
     }
     // All begin so: nor is the beginning of one there where a text was cut.
+    expect(whereIs('planted', text)).toBe('nowhere');
+  });
+
+  test.for([
+    ['the secrets of their chunk', MarkedInvite, undefined],
+    ['the secrets that only their producer marks', UnmarkedInvite, [Buffer.alloc(32, 1).toString('base64')]],
+  ] as const)('do not reveal %s there', async ([, InWorker, keys]) => {
+    class Mailer {
+      @JobHandler(InWorker, { chunk: { size: INVITED.length, waitSeconds: 60 } })
+      send(jobs: InstanceType<typeof InWorker>[]): void {
+        throw new Error(`Rejected: ${jobs.map(({ data }) => `/join?code=${data.code}`).join(', ')}`);
+      }
+    }
+    const text = await outputsOf(store, {
+      providers: [Mailer],
+      keys,
+      async push(queue) {
+        const jobs = INVITED.map((to) => new MarkedInvite({ to, code: `planted-for-${to}` }));
+        return (await queue.pushMany(jobs)).length;
+      },
+    });
+    expect(text).toContain('/join?code=[redacted]');
+    expect(text).toContain(INVITED[0]);
     expect(whereIs('planted', text)).toBe('nowhere');
   });
 });
