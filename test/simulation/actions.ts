@@ -149,7 +149,7 @@ export class Actions {
       const planned = after.filter((name) => jobs.some((job) => job.name === name));
       ledger.expect(plan, action);
       return {
-        job: Class && new Class({ name: plan.name, secret: ledger.secretOf(plan) }),
+        job: Class && new Class({ name: plan.name, pin: ledger.secretOf(plan) }),
         ...own,
         ...(planned.length > 0 && { after: planned, runAnyway }),
       };

@@ -10,19 +10,17 @@ import {
   JobSucceeded,
   KinetisQueueModule,
   OnJobEvent,
+  Queue,
   QueueWorkers,
 } from '../../lib/index.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers, SIGNALLED } from './handlers.js';
-import { broken, type Ledger, SHUTDOWN_MS } from './ledger.js';
+import { broken, GRACE_MS, type Ledger, SHUTDOWN_MS } from './ledger.js';
 import { type Fault, STRANGER } from './plan.js';
-import { OUTDATED_WORKER } from './secrets.js';
+import { argumentsIn, lacksMarks, OUTDATED_WORKER } from './secrets.js';
 import type { Servers } from './servers.js';
 
 const CHUNK = { size: 3, waitSeconds: 0.5 };
-const GRACE_SECONDS = 10;
-/** With its shutdown, the worker that lacks a key is gone before the grace of any job ends. */
-const OUTDATED_MS = GRACE_SECONDS * 1_000 - SHUTDOWN_MS - 1_000;
 const SHOWN_LOGS = /^job\.(undo-failed|parked|lease-lost|settlement-(lost|unknown)|abandoned|given-back)$/;
 
 class Member extends Process {
@@ -75,8 +73,9 @@ export class Cluster {
       const member = new Member(`worker${this.#workers.length + 1}`, version);
       member.ready = moveTo(member, 20 * started).then(() => this.#boot(member));
       this.#workers.push(member);
-      if (member.name === OUTDATED_WORKER && this.ledger.settings.encryptionKeys === 2)
-        runIn(member, OUTDATED_MS, () => member.isRetired || this.#hit(member, 'stop'));
+      const { outdatedMs } = this.ledger.settings;
+      if (member.name === OUTDATED_WORKER && outdatedMs)
+        runIn(member, outdatedMs, () => member.isRetired || this.#hit(member, 'stop'));
     }
   }
 
@@ -132,10 +131,13 @@ export class Cluster {
     const { usesNest, concurrency = 1, ownSlots, prefetch, crashAllowance } = ledger.settings;
     const isStranger = member.version === STRANGER;
     const connection = this.servers.connectionsOf(member);
-    const handle = (job, delivery) => handlers.handle(member.version, job, delivery);
+    const handle = (job, delivery) => handlers.handle(member.version, job, delivery, application.queue);
     const handleChunk = (jobs, deliveries) =>
-      Promise.allSettled(jobs.map((job, index) => handle(job, deliveries[index])));
-    const methods = Object.entries(handlers.classes[member.version]).map(([name, Class]) =>
+      handlers.handleChunk(member.version, jobs, deliveries, application.queue);
+    const isUnmarked = lacksMarks(member, ledger.settings);
+    if (isUnmarked) ledger.tag('unmarked-worker');
+    const classes = isUnmarked ? handlers.unmarkedClasses : handlers.classes;
+    const methods = Object.entries(classes[member.version]).map(([name, Class]) =>
       // A reserve claims no job in a queue that has a chunk handler.
       name === 'chunk' && ledger.settings.hasChunks
         ? [Class, handleChunk, { chunk: CHUNK }]
@@ -148,7 +150,7 @@ export class Cluster {
     const timeouts = {
       shutdownTimeoutSeconds: SHUTDOWN_MS / 1_000,
       timeoutGraceSeconds: 1,
-      schemaGraceSeconds: GRACE_SECONDS,
+      schemaGraceSeconds: GRACE_MS / 1_000,
     };
     const worker = await application.workers.start({
       name: member.name,
@@ -198,7 +200,11 @@ export class Cluster {
       logger: this.#logger,
       abortOnError: false,
     });
-    return { workers: application.get(QueueWorkers), close: () => application.close() };
+    return {
+      queue: application.get(Queue),
+      workers: application.get(QueueWorkers),
+      close: () => application.close(),
+    };
   }
 
   readonly #report = ({ id, event, step, error }) => {
@@ -216,12 +222,18 @@ export class Cluster {
     }
   };
 
+  readonly #log = (entry) => {
+    const [leak] = this.ledger.settings.encryptionKeys ? argumentsIn(entry) : [];
+    if (leak) this.ledger.report(broken`secret-logged: The log entry ${entry.event} contains ${leak}.`);
+    this.#report(entry);
+  };
+
   readonly #logger = {
-    log: this.#report,
+    log: this.#log,
     warn: (entry) => {
       if (String(entry.message ?? entry).includes('clear():')) clock.process.hasWarnedOfClear = true;
-      this.#report(entry);
+      this.#log(entry);
     },
-    error: this.#report,
+    error: this.#log,
   };
 }

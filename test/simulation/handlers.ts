@@ -6,10 +6,12 @@ import {
   FailJobException,
   Job as asJob,
   type JobDelivery,
+  type Queue,
 } from '../../lib/index.js';
 import { clock, EPOCH, type Process, sleep } from './clock.js';
 import { broken, type Job, type Ledger, type Run } from './ledger.js';
-import { type Code, type StepPlan, STRANGER, VOCABULARY } from './plan.js';
+import { type Code, isTracked, type StepPlan, STRANGER, VOCABULARY } from './plan.js';
+import { argumentsIn } from './secrets.js';
 
 /** Longer than any lease or timeout. */
 export const HANG_MS = 15_000;
@@ -20,14 +22,18 @@ export const SIGNALLED = 'The program was signalled.';
 const THROTTLE_SECONDS = [3, 1];
 
 /** A message is also stored unencrypted, so it can hold only a secret that redaction knows. */
-export const plannedError = (ledger: Ledger, { plan }: Job) => ({
-  message: `Planned.${ledger.secretOf(plan)}`,
+export const plannedError = (ledger: Ledger, run?: Run) => ({
+  message: `Planned.${run?.quoted}`,
   code: `PLANNED${ledger.secret('error')}`,
 });
 
 export class Handlers {
   /** The job classes of the old and of the new version, and of another application. */
   readonly classes;
+  /** The same classes without their marks. Workers only run these, because a push would store its secret unencrypted. */
+  readonly unmarkedClasses;
+  /** The secrets that each delivery has got from its own job and from others. */
+  readonly #received = new WeakMap<JobDelivery, Set<string>>();
   readonly #calls = new Map<Code, number>();
   readonly #stalled = new Set<StepPlan>();
 
@@ -35,9 +41,13 @@ export class Handlers {
     private readonly ledger: Ledger,
     private readonly hit: (process: Process, fault: string, ms?: number) => void,
   ) {
-    const { timeoutSeconds, hasDefaultDeadline, encryptionKeys } = ledger.settings;
-    const { deadlineSeconds = hasDefaultDeadline ? undefined : 7_200 } = ledger.settings;
-    const sensitive = encryptionKeys && ['secret'];
+    this.classes = this.#defineClasses(ledger.settings.encryptionKeys && ['pin']);
+    if (ledger.settings.hasUnmarkedWorkers) this.unmarkedClasses = this.#defineClasses(false);
+  }
+
+  #defineClasses(sensitive?: string[] | false) {
+    const { timeoutSeconds, hasDefaultDeadline, sharesPlainClass } = this.ledger.settings;
+    const { deadlineSeconds = hasDefaultDeadline ? undefined : 7_200 } = this.ledger.settings;
     // The classes share their keys, which needs a common parent.
     class Parent extends defineJob('parent', { sensitive }) {}
     const define = (name: string, hasSteps: boolean) => {
@@ -51,14 +61,19 @@ export class Handlers {
       return Object.defineProperty(Child, 'name', { value: name });
     };
     const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
-    this.classes = {
+    return {
       old,
       new: { ...old, 'gains-steps': define('gains-steps', true) },
-      [STRANGER]: ledger.settings.sharesPlainClass ? { plain: old.plain } : { other: define('other', false) },
+      [STRANGER]: sharesPlainClass ? { plain: old.plain } : { other: define('other', false) },
     };
   }
 
-  async handle(version: string, { data }, delivery: JobDelivery) {
+  handleChunk(version: string, jobs, deliveries: JobDelivery[], queue: Queue) {
+    for (const delivery of deliveries) this.#receive(delivery, jobs, jobs.length > 1 && 'from-chunk');
+    return Promise.allSettled(jobs.map((job, index) => this.handle(version, job, deliveries[index], queue)));
+  }
+
+  async handle(version: string, { data }, delivery: JobDelivery, queue: Queue) {
     const job = this.ledger.job(delivery.id, data);
     const { plan } = job;
     const { process, now } = clock;
@@ -71,9 +86,10 @@ export class Handlers {
     const { metadata, group = null } = plan.options;
     if ((metadata && delivery.metadata.owner !== metadata.owner) || delivery.group !== group)
       this.ledger.report(broken`wrong-options: ${job} runs without the metadata or the group of its push.`);
-    if (data.secret !== this.ledger.secretOf(plan))
+    if (data.pin !== this.ledger.secretOf(plan))
       this.ledger.report(broken`wrong-options: ${job} runs without the sensitive argument of its push.`);
-    if (data.secret) this.ledger.tag('encrypted', job);
+    if (data.pin) this.ledger.tag('encrypted', job);
+    this.#receive(delivery, data);
     if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
     else if (plan.class === 'gains-steps' && version === 'new') {
@@ -83,12 +99,23 @@ export class Handlers {
       await delivery.steps.sleep('rest', { seconds: 2 });
     } else {
       const inputs = plan.options.after?.length > 0 && delivery.results().catch(() => undefined);
-      for (const part of plan.hasProgress ? ['first', 'last'] : [])
-        void delivery.progress(`${part} of run ${job.runs.length + 1}`);
+      if (inputs) void inputs.then((results) => this.#receive(delivery, results, 'from-flow'));
+      if (data.pin && job.previous && isTracked(job.previous.plan))
+        void queue
+          .job(job.previous.id)
+          .result({ timeoutSeconds: 0 })
+          .then(
+            (result) => this.#receive(delivery, result, 'from-result'),
+            () => undefined,
+          );
+      for (const part of plan.hasProgress ? ['first', 'last'] : []) {
+        job.progress = `${part} of run ${job.runs.length + 1}${this.#quote(job, delivery)}`;
+        void delivery.progress(job.progress);
+      }
       await this.#run({ job, type: 'handler', attempt: delivery.attempts, delivery }, plan, delivery.signal);
       if (inputs) job.inputs = await inputs;
     }
-    return this.#result(job);
+    return this.#result(job, delivery);
   }
 
   async process({ data }, signal: AbortSignal) {
@@ -105,8 +132,23 @@ export class Handlers {
     return next();
   }
 
-  #result(job: Job) {
-    const value = `result ${job.results.length + 1} of ${job}${this.ledger.secretOf(job.plan)}`;
+  /** Keeps the secrets in a value for later quotes. If they come from another job, it also logs them. */
+  #receive(delivery: JobDelivery, value: unknown, source?: string | false) {
+    const secrets = this.ledger.settings.encryptionKeys ? argumentsIn(value) : [];
+    if (secrets.length === 0) return;
+    this.#received.set(delivery, new Set([...(this.#received.get(delivery) ?? []), ...secrets]));
+    if (!source) return;
+    this.ledger.tag(source);
+    delivery.log(`Got ${secrets.join(' and ')}`);
+  }
+
+  /** All secrets that the code of a job has so far. */
+  #quote(job: Job, delivery?: JobDelivery) {
+    return [...(this.#received.get(delivery) ?? [this.ledger.secretOf(job.plan)])].join(' and ');
+  }
+
+  #result(job: Job, delivery?: JobDelivery) {
+    const value = `result ${job.results.length + 1} of ${job}${this.#quote(job, delivery)}`;
     if (clock.process.isAlive) job.results.push({ at: clock.now, value });
     return value;
   }
@@ -188,8 +230,14 @@ export class Handlers {
       job.hasFinishedStep = true;
     } else if (type === 'child') {
       const Child = this.classes[version][child.class ?? 'plain'];
-      const instance = new Child({ name: child.name, parent: job.id, secret: this.ledger.secretOf(child) });
-      const result = await this.#record(job, step, steps.job(name, instance, child.options));
+      const instance = new Child({ name: child.name, parent: job.id, pin: this.ledger.secretOf(child) });
+      const result = await this.#record(job, step, steps.job(name, instance, child.options)).catch(
+        (error) => {
+          this.#receive(delivery, error.cause?.message, 'from-child');
+          throw error;
+        },
+      );
+      this.#receive(delivery, result, 'from-child');
       if (!this.ledger.named(child.name).some(({ results }) => results.some(({ value }) => value === result)))
         this.ledger.report(broken`wrong-result: ${job} got a result that its child never returned.`);
     } else {
@@ -309,7 +357,8 @@ export class Handlers {
       }
       run.outcome = does === 'hang' ? 'ok' : does;
       if (does === 'throttle') await this.#throttle(fields.delivery);
-      const error = plannedError(ledger, job);
+      run.quoted = this.#quote(job, fields.delivery);
+      const error = plannedError(ledger, run);
       if (does === 'throw') throw Object.assign(new Error(error.message), { code: error.code });
       if (does === 'fail') throw new FailJobException(error.message);
       if (does === 'defer') throw new DeferJobException(1);

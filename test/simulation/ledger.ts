@@ -47,6 +47,8 @@ export interface Run {
   at: number;
   endedAt: number;
   outcome?: string;
+  /** The secrets that its error quotes. */
+  quoted?: string;
   abortedAt: number;
   abortReason?: string;
 }
@@ -124,6 +126,8 @@ export class Job {
   isUncertain = false;
   purgedBy?: { hasWarnedOfClear?: boolean };
   scheduledAt?: number;
+  /** The progress that its handler reported last. */
+  progress?: string;
   /** What `delivery.results()` returned. */
   inputs?: Record<string, unknown>;
 
@@ -218,6 +222,7 @@ export class Ledger {
   readonly queues: string[];
   readonly leaseMs: number;
   readonly isBroker: boolean;
+  readonly keepsFailedJobs: boolean;
   /** The run has no faults, so none of their exceptions applies. */
   readonly isCalm: boolean;
   repairedAt = Infinity;
@@ -232,6 +237,7 @@ export class Ledger {
     this.queues = settings.queues ?? ['default'];
     this.isCalm = settings.isCalm === true;
     this.isBroker = settings.profile === 'broker';
+    this.keepsFailedJobs = settings.failedJobs !== false;
     this.leaseMs = settings.leaseSeconds * 1_000;
   }
 
@@ -412,5 +418,6 @@ export class Ledger {
 }
 
 export const SHUTDOWN_MS = 3_000;
+export const GRACE_MS = 10_000;
 /** In a calm run, this is enough for a few requests and for one of the polls that come every 250 ms. */
 export const MOMENT_MS = 600;

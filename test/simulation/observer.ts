@@ -37,7 +37,7 @@ export class Observer {
       });
     await Promise.all([
       ...jobs.map((job) => this.#readStatus(job)),
-      isToQueue && this.#readFailedJobs(),
+      isToQueue && this.ledger.keepsFailedJobs && this.#readFailedJobs(),
       (request === undefined || request.includes(OWING)) && this.#readDebts(),
       ...batches,
     ]);

@@ -23,13 +23,13 @@ export const VOCABULARY = {
 /** What only the scenes and the runs with another application or with encryption have. */
 export const SCENE_VOCABULARY = {
   scenes: words(
-    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes',
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys',
   ),
   mishaps: words('meetings brokenFlows lateClaims blindPushes lateTallies blockedLoops'),
   controls: words('throttle pauseGroup clearGroup setLimits suspend'),
   batches: words('collector'),
   applications: words('postponed'),
-  encryption: words('encrypted missing-key'),
+  encryption: words('encrypted missing-key unmarked-worker from-chunk from-flow from-child from-result'),
 };
 
 /** The version of a worker that belongs to another application. */

@@ -2,8 +2,12 @@
 import { crc32 } from 'node:zlib';
 import { drillPlan } from './drills/index.js';
 import { randomMix } from './generator.js';
+import { GRACE_MS, SHUTDOWN_MS } from './ledger.js';
 import type { Plan } from './plan.js';
-import { calmScene, crashScene, faultyScene, mishapScene } from './scenes/index.js';
+import { calmScene, crashScene, encryptedScene, faultyScene, mishapScene } from './scenes/index.js';
+
+/** With its shutdown, the worker that lacks a key is gone before the grace of any job ends. */
+const OUTDATED_MS = GRACE_MS - SHUTDOWN_MS - 1_000;
 
 export const planOf = (seed: number) => withEncryption(scenarioOf(seed));
 
@@ -11,20 +15,27 @@ function scenarioOf(seed: number): Plan {
   if (seed % 16 === 4) return drillPlan(seed, (seed - 4) / 16);
   if (seed % 2 === 0) return calmScene(seed, seed / 2);
   if (seed % 32 === 19) return crashScene(seed, (seed - 19) / 32);
+  if (seed % 32 === 3) return encryptedScene(seed, (seed - 3) / 32);
   if (seed % 16 === 9) return mishapScene(seed, (seed - 9) / 16);
   if (seed % 16 === 5) return withStrangers(randomMix(seed));
   return seed % 8 === 7 ? faultyScene(seed, (seed - 7) / 8) : randomMix(seed);
 }
 
 /**
- * A third of the seeds have a key, and half of their random mixes rotate it. A hash chooses them, because the remainders of a
- * seed already choose its scene and its profile.
+ * A third of the seeds have a key, and half of those have workers without the marks. Their crash scenes and half of their
+ * random mixes rotate the key. A hash chooses them, because the remainders of a seed already choose its scene and its profile.
  */
 function withEncryption(plan: Plan): Plan {
-  const turn = crc32(String(plan.seed)) % 6;
-  if (turn > 1) return plan;
-  const encryptionKeys = turn === 1 && plan.settings.scene === undefined ? 2 : 1;
-  return { ...plan, settings: { ...plan.settings, encryptionKeys } };
+  const hash = crc32(String(plan.seed));
+  const { scene, encryptionKeys } = plan.settings;
+  if (hash % 6 > 1 || encryptionKeys) return plan;
+  const outdatedMs = hash % 6 === 1 && scene === undefined ? OUTDATED_MS : undefined;
+  const settings = {
+    encryptionKeys: outdatedMs || scene === 'crashes' ? 2 : 1,
+    outdatedMs,
+    hasUnmarkedWorkers: hash % 12 >= 6 || undefined,
+  };
+  return { ...plan, settings: { ...plan.settings, ...settings } };
 }
 
 /** Another application has workers on the same queue. It may have the class of the plain jobs too. */

@@ -15,14 +15,11 @@ import type { Fault } from './plan.js';
 import { encryptionOf, leakIn } from './secrets.js';
 
 /** Like RabbitMQ's quorum queues, but with leases. */
-const BROKER = {
-  ...Object.fromEntries(
-    'unique browse pause listQueues fencedSettlement atomicFollowUps atomicPushMany stateStore groups'
-      .split(' ')
-      .map((name) => [name, false]),
-  ),
-  failedJobs: 'scan',
-};
+const BROKER = Object.fromEntries(
+  'unique browse pause listQueues fencedSettlement atomicFollowUps atomicPushMany stateStore groups'
+    .split(' ')
+    .map((name) => [name, false]),
+);
 const NOT_ON_BROKER = /^(findByKey|listJobs|(find|remove|promote|reschedule)Job|limitControls)$/;
 /** These report an error once for each entry. Other methods throw it. */
 const OUTCOMES = { store: failedWrite, write: failedWrite, settle: failedSettlement };
@@ -69,7 +66,12 @@ export class Servers {
       ? Object.assign(create(options), { featureOptions: limited.featureOptions })
       : limited;
     this.#state = profile === 'one-server' ? undefined : create({});
-    if (profile === 'broker') this.#queue.capabilities = { ...this.#queue.capabilities, ...BROKER };
+    if (profile === 'broker')
+      this.#queue.capabilities = {
+        ...this.#queue.capabilities,
+        ...BROKER,
+        failedJobs: ledger.keepsFailedJobs ? 'scan' : 'no',
+      };
     // Only on a durable backend do processes tell each other their names, classes and schedules.
     for (const backend of ledger.settings.isDurable ? [this.#queue, this.#state ?? this.#queue] : [])
       backend.capabilities = { ...backend.capabilities, durable: true };
@@ -77,7 +79,7 @@ export class Servers {
 
   /** `other` has its own queues, and shares the state store. The host reaches the servers without the network. */
   connectionsOf(process: Process) {
-    const encryption = encryptionOf(process, this.ledger.settings.encryptionKeys);
+    const encryption = encryptionOf(process, this.ledger.settings);
     const connect = (backend) => () => ({
       ...this.#remote(process, 'queue', backend),
       featureOptions: { ...backend.featureOptions, encryption },

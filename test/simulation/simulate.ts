@@ -223,7 +223,7 @@ class Simulation {
     const { admin, queue, schedules } = this.#observer.client;
     // Otherwise nobody cleans up, and retention has to remove the batches and the records of failed jobs.
     const isTidy = ledger.faults.every(({ type, ms }) => type === 'slow' && ms < 1_000);
-    if (isTidy) await admin.failed.flush({ queue: 'default' });
+    if (isTidy && ledger.keepsFailedJobs) await admin.failed.flush({ queue: 'default' });
     for (const { id, owed } of ledger.jobs) if (isTidy && owed.length > 0) await admin.steps.forget(id);
     for (const { batch, type, event } of ledger.actions) {
       // A batch that has not succeeded is kept for longer, and so are the steps of its members.

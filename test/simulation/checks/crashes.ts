@@ -12,6 +12,11 @@ export function* badJobsFailAlone(ledger: Ledger) {
     const hasReachedLimit = job.failures.some(({ cause }) => cause === 'crash-limit');
     if (isCulprit(job) && !hasReachedLimit)
       yield broken`culprit-not-stopped: ${job} kills its workers, but does not fail at the crash limit.`;
+    // The delivery that finishes the first step has made progress, so its crash does not count.
+    const limit = job.maxAttempts + (ledger.settings.crashAllowance ?? 3) + (job.mayHaveSteps ? 1 : 0);
+    const crashes = job.runs.filter(({ does }) => does === 'crash').length;
+    if (crashes > limit)
+      yield broken`culprit-not-stopped: ${job} kills ${crashes} workers, but may kill only ${limit}.`;
     // Exception: a job runs alone for a minute at most. After that, a further culprit can start next to it.
     const mayMeetAnother = isLong(job) && ledger.jobs.filter(isCulprit).length > 1;
     if (!isCulprit(job) && hasReachedLimit && !mayMeetAnother)

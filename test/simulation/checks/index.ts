@@ -40,7 +40,7 @@ export const GUARANTEES = {
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
   'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
-  'Secrets are encrypted': 'secret-stored',
+  'Secrets are encrypted': 'secret-stored secret-logged',
 };
 
 /** These find what has yet to happen. */

@@ -9,13 +9,13 @@ import { firstEndOf, isOpen, mayBeRemoved } from './jobs.js';
 /** Whether each field is right in the status of a job without steps that has succeeded or failed. */
 function fieldsOf(ledger: Ledger, job: Job) {
   const { lastStatus: status, runs, plan, state, statuses } = job;
-  const { message } = plannedError(ledger, job);
   const last = runs.at(-1);
+  const { message } = plannedError(ledger, last);
   const isBetween = (date: Date, from: number, to: number) => date - EPOCH >= from && date - EPOCH <= to;
   return {
     attempts: status.attempts === last.attempt,
     error: state === 'failed' ? status.error?.message === redacted(message) : status.error === null,
-    progress: !plan.hasProgress || status.progress === `last of run ${runs.length}`,
+    progress: !plan.hasProgress || status.progress === redacted(job.progress),
     startedAt: isBetween(status.startedAt, last.deliveredAt - MOMENT_MS, last.at),
     finishedAt: isBetween(status.finishedAt, last.endedAt, statuses.at(-1).at),
   };

@@ -50,8 +50,8 @@ export function* racesHaveOneWinner(ledger: Ledger) {
 }
 
 function* matchesRun(ledger: Ledger, job: Job, { step, at, value, error }: StepResult) {
-  const { message, code } = plannedError(ledger, job);
   const last = job.runs.findLast((run) => run.code === step && run.at <= at);
+  const { message, code } = plannedError(ledger, last);
   if (!error) {
     if (last?.outcome !== 'ok' || value.on.getTime?.() !== last.endedAt)
       yield broken`wrong-replay: ${step.name} of ${job} does not return the value of its last run.`;
@@ -72,7 +72,7 @@ function* matchesChild(ledger: Ledger, job: Job, { step, at, value, error }: Ste
   const last = child?.runs.findLast((run) => run.at < child.failedAt);
   const hasCode =
     isFailure && last.type === 'handler' && last.outcome === 'throw' && child.failures.length === 1;
-  const planned = hasCode && plannedError(ledger, child);
+  const planned = hasCode && plannedError(ledger, last);
   if (planned && (error.cause.code !== planned.code || error.cause.message !== planned.message))
     yield broken`error-fields-lost: ${job} does not get the exact error of ${child}.`;
   if (!error && (child?.stateAt(at) !== 'succeeded' || child.results.at(-1).value !== value))

@@ -5,6 +5,7 @@ import { bursts, duels, keys } from './keys.js';
 import { limits, orderedGroups } from './limits.js';
 import { blindPushes, blockedLoops, brokenFlows, lateClaims, lateTallies, meetings } from './mishaps.js';
 import { Scene } from './scene.js';
+import { lateKeys, secrets } from './secrets.js';
 import { families, sagas, signals, stalls } from './steps.js';
 
 const COMMON = [signals, sagas, duels, bursts, batches, limits];
@@ -30,6 +31,12 @@ export function calmScene(seed: number, turn: number) {
 /** The jobs themselves cause the only faults. */
 export function crashScene(seed: number, turn: number) {
   const { settings, events } = play([crashes], seed, turn);
+  return { seed, settings, events };
+}
+
+/** These always run with encryption. */
+export function encryptedScene(seed: number, turn: number) {
+  const { settings, events } = play([secrets, secrets, lateKeys], seed, turn);
   return { seed, settings, events };
 }
 
