@@ -8,6 +8,7 @@ import { postgresqlMutants } from './postgresql.mutants.js';
 import { queueMutants } from './queue.mutants.js';
 import { rabbitMqMutants } from './rabbitmq.mutants.js';
 import { redisMutants } from './redis.mutants.js';
+import { secretMutants } from './secrets.mutants.js';
 import { simulationMutants } from './simulation.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
@@ -31,5 +32,6 @@ export const sourceMutants: SourceMutants = {
   ...badJobMutants,
   ...featureMutants,
   ...stepMutants,
+  ...secretMutants,
   ...simulationMutants,
 };
