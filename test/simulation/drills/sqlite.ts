@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import Database from 'better-sqlite3';
 import { defineJob, Job, memory } from '../../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
-import { sleep } from '../clock.js';
+import { clock, sleep } from '../clock.js';
+import { encryptionOf } from '../secrets.js';
 import { type Drill, Task } from './drill.js';
 
 /** What `kinetis_now()` becomes on SQLite. */
@@ -299,7 +300,8 @@ const Tracked = defineJob('tracked', { track: true });
 /** A keyed row waits for a separate state store that is down, and a trigger rejects another. Neither holds up the rest. */
 export async function stuckRows(drill: Drill) {
   Object.assign(drill.ledger.settings, { profile: 'separate-store', isDurable: true });
-  const { db, backend } = await openDatabase(drill, { inbox: true, stateStore: 'state' });
+  const encryption = encryptionOf(clock.process, drill.ledger.settings);
+  const { db, backend } = await openDatabase(drill, { inbox: true, stateStore: 'state', encryption });
   const connections = (process) => ({ default: backend(), state: drill.connections(process).state });
   const handlers = [[Tracked, ({ data }) => drill.work(data)]];
   const worker = await drill.worker({ connections, handlers });
