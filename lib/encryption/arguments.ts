@@ -4,7 +4,9 @@
 //
 // Whatever copies or drops the arguments thereby does the same with their ciphertext. Arguments are *locked* if they still have
 // that entry after `openArguments()`.
+import { randomUUID } from 'node:crypto';
 import {
+  encodeEnvelope,
   ENCRYPTED,
   ENCRYPTED_ARGUMENT,
   hasEncryptedArguments,
@@ -32,6 +34,8 @@ import {
   tryDecrypt,
 } from './keyring.js';
 
+const LONG_CIPHERTEXT = 64 * 1_024;
+
 /** A job with steps always gets the entry, so that no worker without a key stores the values of its steps. */
 export function encryptArguments(keyring: Keyring, definition: JobDefinition, args: WireObject): WireObject {
   if (!keyring.encrypts) return args;
@@ -51,6 +55,17 @@ export function encryptArguments(keyring: Keyring, definition: JobDefinition, ar
   const placeholders = paths.map((path) => ({ path, value: ENCRYPTED }));
   return withValuesAt({ ...args, [ENCRYPTED_ARGUMENT]: { paths, values } }, placeholders) as WireObject;
 }
+
+/** Like `encodeEnvelope()`, for a new job. `JSON.stringify()` would search a long ciphertext for longer than the cipher has taken. */
+export const encodeEncryptedEnvelope: typeof encodeEnvelope = (body, fields) => {
+  const entry = body.args[ENCRYPTED_ARGUMENT] as { paths: Path[]; values: Ciphertext };
+  if (entry.values.length < LONG_CIPHERTEXT) return encodeEnvelope(body, fields);
+  const gap = randomUUID();
+  const args = { ...body.args, [ENCRYPTED_ARGUMENT]: { ...entry, values: gap } };
+  const { header, body: text } = encodeEnvelope({ ...body, args }, fields);
+  const [before, after] = text.split(gap);
+  return { header, body: `${before}${entry.values}${after}` };
+};
 
 /** Returns the exact arguments. If they cannot be decrypted, it returns them locked, with `[encrypted]` for each sensitive value. */
 export function openArguments(keyring: Keyring, stored: WireObject): WireObject {

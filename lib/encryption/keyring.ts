@@ -73,7 +73,9 @@ export class Keyring {
     // A nonce that is used twice breaks the cipher, and a copy of this process would share any bytes that were fetched ahead.
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(ALGORITHM, key, nonce, CIPHER_OPTIONS).setAAD(Buffer.from(purpose));
-    const data = Buffer.concat([cipher.update(JSON.stringify(value), 'utf8'), cipher.final()]);
+    const data = cipher.update(JSON.stringify(value), 'utf8');
+    // It returns no further bytes, and computes the tag.
+    cipher.final();
     return `${id}:${Buffer.concat([nonce, cipher.getAuthTag()]).toString('base64')}:${data.toString('base64')}`;
   }
 
@@ -92,7 +94,7 @@ export class Keyring {
       HEAD.write(nonceAndTag, 'base64');
       const decipher = createDecipheriv(ALGORITHM, key, HEAD_NONCE, CIPHER_OPTIONS);
       decipher.setAAD(Buffer.from(purpose)).setAuthTag(HEAD_TAG);
-      const plain = decipher.update(stored.slice(start.length), 'base64');
+      const plain = decipher.update(Buffer.from(stored.slice(start.length), 'base64'));
       // It returns no further bytes, and throws unless the tag matches.
       decipher.final();
       return JSON.parse(plain.toString()) as Value;

@@ -24,7 +24,7 @@ import {
   type TrackOption,
   UnserializableJobException,
 } from '../contract/index.js';
-import { encryptArguments, type Keyring } from '../encryption/index.js';
+import { encodeEncryptedEnvelope, encryptArguments, type Keyring } from '../encryption/index.js';
 import { randomIdDigits } from '../internal/random.js';
 import {
   assertNoLostField,
@@ -327,11 +327,11 @@ const REQUIRED_FIELDS = 7;
 
 /** Most pushes set no optional field. JSON.stringify() would spend time on each one that is undefined. */
 const envelopeOf: typeof encodeEnvelope = (body, fields) => {
+  if (hasEncryptedArguments(body)) return encodeEncryptedEnvelope(body, fields);
   let count = 0;
   for (const field in body) if (body[field as keyof JobBody] !== undefined) count += 1;
   const { id, pushedAt, args, maxAttempts, metadata, chain } = body;
-  if (count !== REQUIRED_FIELDS || chain.length > 0 || hasEncryptedArguments(body))
-    return encodeEnvelope(body, fields);
+  if (count !== REQUIRED_FIELDS || chain.length > 0) return encodeEnvelope(body, fields);
   const plain = { id, pushedAt, class: body.class, args, maxAttempts, metadata, chain };
   return { header: newHeader(fields), body: encodeBody(plain) };
 };

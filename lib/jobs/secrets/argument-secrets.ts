@@ -12,8 +12,9 @@ import {
 import { partsOf, secretParts } from '../arguments/schema-output.js';
 import { BUFFER_TAG } from '../arguments/tagged-codec.js';
 import { isWireObject, valueAt } from '../arguments/wire-value.js';
+import type { Secret } from './secret-index.js';
 
-type Visit = (text: string) => void;
+type Visit = (secret: Secret) => void;
 
 interface SensitiveValues {
   /** A value that is both marked and encrypted is read once. */
@@ -79,20 +80,18 @@ function forEachStoredText(value: unknown, visit: Visit): void {
   if (typeof value === 'string') return visit(value);
   if (typeof value === 'number') return visit(String(value));
   if (typeof value !== 'object' || value === null) return;
-  if (BUFFER_TAG in value && typeof value[BUFFER_TAG] === 'string')
-    forEachEncoding(Buffer.from(value[BUFFER_TAG], 'base64'), visit);
-  for (const each of Array.isArray(value) ? value : Object.values(value)) forEachStoredText(each, visit);
-}
-
-/** Visits the strings and numbers in any value of the application. */
-export function forEachText(value: unknown, visit: Visit): void {
-  for (const part of partsOf(value)) {
-    if (['string', 'number', 'bigint'].includes(typeof part) || part instanceof URL) visit(String(part));
-    else if (Buffer.isBuffer(part)) forEachEncoding(part, visit);
+  if (Array.isArray(value)) return value.forEach((each) => forEachStoredText(each, visit));
+  for (const key in value) {
+    const field: unknown = value[key as keyof object];
+    if (key === BUFFER_TAG && typeof field === 'string') visit(Buffer.from(field, 'base64'));
+    forEachStoredText(field, visit);
   }
 }
 
-/** An error may contain a Buffer in any encoding. */
-function forEachEncoding(buffer: Buffer, visit: Visit): void {
-  for (const encoding of ['utf8', 'hex', 'base64', 'base64url'] as const) visit(buffer.toString(encoding));
+/** Visits the strings, numbers and buffers in any value of the application. */
+export function forEachText(value: unknown, visit: Visit): void {
+  for (const part of partsOf(value)) {
+    if (['string', 'number', 'bigint'].includes(typeof part) || part instanceof URL) visit(String(part));
+    else if (Buffer.isBuffer(part)) visit(part);
+  }
 }

@@ -5,6 +5,8 @@
 export type Span = readonly [start: number, end: number];
 
 interface Encoding {
+  /** A text without it needs no decoding of this kind. */
+  readonly sign: string;
   /** Matches the escaped form of one character. */
   readonly pattern: RegExp;
   readonly decode: (escaped: string) => string;
@@ -42,10 +44,10 @@ function fromBackslash(escaped: string): string {
 
 /** URLs, forms, the strings of JSON, `inspect()` and MySQL, and those of standard SQL. */
 const ENCODINGS: readonly Encoding[] = [
-  { pattern: UTF8_CHARACTER, decode: fromPercent },
-  { pattern: new RegExp(`\\+|${UTF8_CHARACTER.source}`, 'gi'), decode: fromPercent },
-  { pattern: BACKSLASH_ESCAPE, decode: fromBackslash },
-  { pattern: /''/g, decode: () => "'" },
+  { sign: '%', pattern: UTF8_CHARACTER, decode: fromPercent },
+  { sign: '+', pattern: new RegExp(`\\+|${UTF8_CHARACTER.source}`, 'gi'), decode: fromPercent },
+  { sign: '\\', pattern: BACKSLASH_ESCAPE, decode: fromBackslash },
+  { sign: "''", pattern: /''/g, decode: () => "'" },
 ];
 
 export function percentDecoded(text: string): string {
@@ -69,11 +71,13 @@ export function findInAnyEncoding(text: string, find: (form: string) => Span[]):
   const levels = new Map([[text, 0]]);
   const search = (form: string, level: number): Span[] => {
     let spans = find(form);
-    for (const encoding of level < MAX_NESTING ? ENCODINGS : []) {
+    for (const encoding of ENCODINGS) {
+      if (level === MAX_NESTING || !form.includes(encoding.sign)) continue;
       const decoded = form.replace(encoding.pattern, encoding.decode);
       if ((levels.get(decoded) ?? Infinity) <= level + 1) continue;
       levels.set(decoded, level + 1);
-      spans = spans.concat(beforeDecoding(search(decoded, level + 1), form, encoding));
+      const found = search(decoded, level + 1);
+      if (found.length > 0) spans = spans.concat(beforeDecoding(found, form, encoding));
     }
     return merged(spans);
   };

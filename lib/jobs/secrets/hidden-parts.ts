@@ -5,12 +5,14 @@ import { REDACTED } from '../arguments/schema-output.js';
 import { isPlainObject } from '../arguments/wire-value.js';
 import { forEachText } from './argument-secrets.js';
 import { decodedForms } from './encodings.js';
+import { spellingsOf } from './secret-index.js';
 
 const WORD = /[\p{L}\p{N}_-]+/gu;
 
 /** Returns the strings that `shown` hides of `exact`. */
 export function hiddenParts(exact: unknown, shown: unknown): Set<string> {
   const hidden = new Set<string>();
+  const add = (texts: readonly string[]): void => texts.forEach((text) => hidden.add(text));
   const compare = (value: unknown, copy: unknown): void => {
     if (Array.isArray(value) && Array.isArray(copy)) {
       value.forEach((each, index) => compare(each, copy[index]));
@@ -24,8 +26,9 @@ export function hiddenParts(exact: unknown, shown: unknown): Set<string> {
         compare(Reflect.get(value, key), copyKey === false ? REDACTED : Reflect.get(copy, copyKey ?? key));
       });
     } else if (typeof copy === 'string' && copy !== value && copy.includes(REDACTED)) {
-      if (typeof value === 'string') for (const part of hiddenIn(value, copy)) hidden.add(part);
-      else forEachText(types.isDate(value) ? value.toISOString() : value, (text) => hidden.add(text));
+      if (typeof value === 'string') add(hiddenIn(value, copy));
+      else
+        forEachText(types.isDate(value) ? value.toISOString() : value, (secret) => add(spellingsOf(secret)));
     }
   };
   compare(exact, shown);

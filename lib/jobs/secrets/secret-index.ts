@@ -11,23 +11,47 @@ const SHORT_VALUE = /^.{3}$|(?<=[='"]|":|: )\w{3}\b/g;
 /** A text that has this much of a secret's start quotes it, even if the rest was cut off. */
 const QUOTED_LENGTH = 128;
 
+/** Spelling out a larger secret takes long, so that waits for a text that quotes its start. */
+const LARGE_LENGTH = 64 * 1_024;
+/** This much of a secret is enough to spell its first `QUOTED_LENGTH` characters. */
+const START_LENGTH = 16 * QUOTED_LENGTH;
+
+const BUFFER_ENCODINGS = ['utf8', 'hex', 'base64', 'base64url'] as const;
+
+export type Secret = string | Buffer;
+
 export class SecretIndex {
   isEmpty = true;
   readonly #short = new Set<string>();
   readonly #long = new PrefixTree(QUOTED_LENGTH);
+  /** The large secrets that no text has quoted yet, with the starts of their spellings. */
+  readonly #large = new Map<Secret, readonly string[]>();
 
-  add(secret: string): void {
-    if (secret.length < MIN_LENGTH || secret === ENCRYPTED) return;
+  add(secret: Secret): void {
+    if (secret.length < LARGE_LENGTH) return this.#addSpellings(secret);
+    const start =
+      typeof secret === 'string' ? secret.slice(0, START_LENGTH) : secret.subarray(0, START_LENGTH);
     this.isEmpty = false;
-    if (secret.length === MIN_LENGTH) return void this.#short.add(secret);
-    this.#long.add(secret);
-    // A URL leaves the escapes that a secret already has, and adds its own. Decoding it undoes both.
-    const decoded = secret.includes('%') ? percentDecoded(secret) : '';
-    if (decoded.length > MIN_LENGTH && decoded !== secret) this.#long.add(decoded);
+    this.#large.set(
+      secret,
+      spellingsOf(start).map((text) => text.slice(0, QUOTED_LENGTH)),
+    );
+  }
+
+  #addSpellings(secret: Secret): void {
+    for (const text of spellingsOf(secret)) {
+      if (text.length < MIN_LENGTH || text === ENCRYPTED) continue;
+      this.isEmpty = false;
+      if (text.length === MIN_LENGTH) this.#short.add(text);
+      else this.#long.add(text);
+    }
   }
 
   /** The spans can overlap, because one secret may begin inside another. */
   spansIn(text: string): Span[] {
+    for (const [secret, starts] of this.#large)
+      if (starts.some((start) => text.includes(start)) && this.#large.delete(secret))
+        this.#addSpellings(secret);
     const spans: Span[] = [];
     let covered = 0;
     for (let at = 0; at + MIN_LENGTH < text.length;) {
@@ -41,6 +65,12 @@ export class SecretIndex {
       if (this.#short.has(value)) spans.push([index, index + value.length]);
     return spans;
   }
+}
+
+export function spellingsOf(secret: Secret): string[] {
+  if (typeof secret !== 'string') return BUFFER_ENCODINGS.map((encoding) => secret.toString(encoding));
+  // A URL leaves the escapes that a secret already has, and adds its own. Decoding it undoes both.
+  return secret.includes('%') ? [secret, percentDecoded(secret)] : [secret];
 }
 
 /** Puts `[redacted]` in place of each secret, also where it is escaped. */

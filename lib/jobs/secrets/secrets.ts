@@ -3,7 +3,7 @@ import type { ArgumentPlan } from '../arguments/argument-plan.js';
 import { forEachSecret, forEachText } from './argument-secrets.js';
 import { findInAnyEncoding } from './encodings.js';
 import { hiddenParts } from './hidden-parts.js';
-import { SecretIndex, withoutSecrets } from './secret-index.js';
+import { type Secret, SecretIndex, withoutSecrets } from './secret-index.js';
 import { forEachNamedString } from './usual-names.js';
 
 /** Puts `[redacted]` in place of each secret. */
@@ -115,7 +115,7 @@ export class Secrets {
       for (const span of this.#markedIndex.spansIn(form)) found.add(form.slice(...span));
       return [];
     };
-    if (!this.isEmpty) forEachText(value, (text) => findInAnyEncoding(text, note));
+    if (!this.isEmpty) forEachText(value, (text) => findInAnyEncoding(String(text), note));
     return [...found];
   }
 
@@ -129,7 +129,7 @@ export class Secrets {
     return (this.#named ??= this.#indexOf(({ args }, add) => forEachNamedString(args, add)));
   }
 
-  #indexOf(read: (job: JobArguments, add: (text: string) => void) => void): SecretIndex {
+  #indexOf(read: (job: JobArguments, add: (secret: Secret) => void) => void): SecretIndex {
     const index = new SecretIndex();
     for (const job of this.#jobs) read(job, (text) => index.add(text));
     return index;
