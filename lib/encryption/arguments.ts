@@ -16,12 +16,10 @@ import {
 } from '../contract/index.js';
 import { isWireObject, type Path } from '../jobs/arguments/wire-value.js';
 import {
-  isNameOf,
   type JobDefinition,
   markedValues,
-  runningJob,
+  unmarkedValues,
   withEncryptedPaths,
-  withProducersMarks,
   withValuesAt,
 } from '../jobs/index.js';
 import {
@@ -36,16 +34,20 @@ import {
 
 const LONG_CIPHERTEXT = 64 * 1_024;
 
-/** A job with steps always gets the entry, so that no worker without a key stores the values of its steps. */
-export function encryptArguments(keyring: Keyring, definition: JobDefinition, args: WireObject): WireObject {
-  if (!keyring.encrypts) return args;
-  // A job that pushes itself again must encrypt what its producer did, even if its class lacks the marks.
-  const running = runningJob()?.job;
-  const isAgain = running !== undefined && isNameOf(definition, running.class);
-  const found = markedValues(
-    isAgain ? withProducersMarks(definition.args, running.args) : definition.args,
-    args,
-  );
+/**
+ * Encrypts the marked values, and any others for which `isSecret` is true. A job with steps always gets the entry, so that no
+ * worker without a key stores the values of its steps.
+ */
+export function encryptArguments(
+  keyring: Keyring,
+  definition: JobDefinition,
+  args: WireObject,
+  isSecret?: (value: WireValue) => boolean,
+): WireObject {
+  const marked = markedValues(definition.args, args);
+  const found = isSecret
+    ? [...marked, ...unmarkedValues(args, marked).filter(({ value }) => isSecret(value))]
+    : marked;
   if (found.length === 0 && definition.steps === undefined) return args;
   const paths = found.map(({ path }) => path);
   const values = keyring.encrypt(

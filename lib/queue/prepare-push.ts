@@ -34,6 +34,7 @@ import {
   encodeInstance,
   groupOf,
   type JobDefinition,
+  type JobRegistry,
   jobDefinitionOf,
   jobTooLarge,
   type PushableJob,
@@ -43,6 +44,7 @@ import {
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
 import { withCaptured } from './captured-metadata.js';
+import { copyCheckOf } from './copied-secrets.js';
 import {
   hasOptions,
   hasTransaction,
@@ -80,6 +82,7 @@ export interface PushRequest {
 export interface PushTarget {
   readonly backend: QueueBackend;
   readonly keyring: Keyring;
+  readonly registry?: (() => JobRegistry) | undefined;
   warnOnce(message: string): void;
 }
 
@@ -314,11 +317,13 @@ export function encodePush(
   return delaySeconds > 0 && RUN_AT.has(push.job) ? { ...job, runAt: RUN_AT.get(push.job) } : job;
 }
 
-function argumentsOf({ definition, job, target, group }: CheckedPush, budget: SizeBudget): StoredArguments {
+function argumentsOf(push: CheckedPush, budget: SizeBudget): StoredArguments {
+  const { definition, job, target, group } = push;
   const stored = encodeArguments(definition, job, budget);
   const warning = secretGroupWarning(definition, stored.args, group);
   if (warning !== undefined) target.warnOnce(warning);
-  const args = encryptArguments(target.keyring, definition, stored.args);
+  if (!target.keyring.encrypts) return stored;
+  const args = encryptArguments(target.keyring, definition, stored.args, copyCheckOf(push));
   return args === stored.args ? stored : { ...stored, args };
 }
 

@@ -182,6 +182,41 @@ describe("if the worker's class does not mark an argument that arrived encrypted
   });
 });
 
+describe('a secret that a handler copies into an unmarked argument', () => {
+  const copyOf = ({ data }) => ({ link: linkTo({ data }), rows: [{ code: data.token }], to: 'lovelace' });
+
+  test.each([
+    ['a push', {}, (app, _steps, job) => app.queue.push(job)],
+    ['a chain', {}, (app, _steps, job) => app.queue.chain([new Sign({}), job])],
+    ['a child', { steps: true }, (_app, steps, job) => steps.job('use', job)],
+  ])('is encrypted in %s, and is hidden by that job', async (_, options, push) => {
+    const app = await open();
+    const Copy = defineJob('copy', { sensitive: ['token'], ...options });
+    app.handle(Sign, () => undefined);
+    app.handle(Copy, (job, delivery) => push(app, options.steps && delivery.steps, new Use(copyOf(job))));
+    app.handle(Use, ({ data }) => throwing(data.rows[0].code));
+    await app.workers.start();
+    await app.queue.push(new Copy({ token: SECRET }));
+    const { id, job } = (await app.failures(options.steps ? 2 : 1)).find((each) => each.job.class === 'use');
+    expect(job.args).toEqual({ data: copyOf({ data: { token: SECRET } }) });
+    expect(reveals(await app.outputsOf(id), SECRET)).toBe(false);
+    expect((await app.admin.explain(id)).job.args.data.to).toBe('lovelace');
+  });
+
+  test.each([
+    ["in another application's job", SECRET, new (defineJob('foreign'))(SECRET), {}],
+    ['if it is the group too', SECRET, new Use(SECRET), { group: SECRET }],
+    ['if it is only a short part of the value', '1234', new Use('order-912345'), {}],
+  ])('stays as it is %s', async (_, token, job, options) => {
+    const app = await open();
+    app.handle(Use, () => undefined);
+    app.handle(Sign, () => app.queue.push(job, { ...options, delaySeconds: 60 }));
+    await app.workers.start();
+    const id = await app.queue.job(await app.queue.push(new Sign({ token }))).result();
+    expect(JSON.parse((await app.admin.browse.find('default', id)).body).args).toEqual({ data: job.data });
+  });
+});
+
 describe('the usual names of secrets', () => {
   const data = {
     password: 'correct-horse',

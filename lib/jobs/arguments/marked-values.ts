@@ -93,6 +93,23 @@ function hasKey(value: WireValue, name: string): boolean {
   );
 }
 
+/** Returns the values outside the `marked` ones. An array is one value. */
+export function unmarkedValues(
+  value: WireValue,
+  marked: readonly MarkedValue[],
+  path: Path = [],
+): MarkedValue[] {
+  if (marked.some((each) => each.path.length === path.length)) return [];
+  if (!isWireObject(value)) return [{ path, value }];
+  return Object.entries(value).flatMap(([key, inner]) =>
+    unmarkedValues(
+      inner,
+      marked.filter((each) => each.path[path.length] === key),
+      [...path, key],
+    ),
+  );
+}
+
 /** Returns a copy with each of `replacements` at its path. It shares everything else with the original. */
 export function withValuesAt(
   original: WireValue,
@@ -142,7 +159,8 @@ function withMarksAt<Plan extends Marks>(plans: readonly Plan[], paths: readonly
     if (plan.sensitive || inside.length === 0) return plan;
     if (inside.some((path) => path.length === 0)) return { ...plan, sensitive: true };
     if (plan.parts) return { ...plan, parts: withMarksAt(plan.parts, inside) };
-    const fields = inside.map((path) => path.join('.'));
+    // A key with a dot or a bracket can only be named at the top.
+    const fields = inside.map((path) => (/[.[\]]/.test(path.join('')) ? String(path[0]) : path.join('.')));
     return { ...plan, sensitiveFields: [...new Set([...(plan.sensitiveFields ?? []), ...fields])] };
   });
 }
