@@ -5,13 +5,14 @@ import { promisify } from 'node:util';
 import { toJavaScript } from '../../support/to-javascript.mjs';
 import { patched, type SourcePatch } from './mutant.js';
 
-/** The folders in every copy. The tests of other features use the fixtures of the outbox and of steps. */
+/** The folders in every copy. The tests of other features use the fixtures of security, of the outbox and of steps. */
 const FOLDERS = [
   'lib',
   'migrations',
   'test/support',
   'test/faults',
   'test/simulation',
+  'test/backends/security/support',
   'test/features/outbox',
   'test/features/steps',
 ];
@@ -110,7 +111,8 @@ export async function breakCopy(
     sources.set(patch.file, patched(source, patch));
   }
   await rm(broken, { recursive: true, force: true });
-  const files = await filesUnder(good, '.');
+  // readdir() follows the links in build/, which linkApps() creates anew.
+  const files = (await filesUnder(good, '.')).filter((file) => !file.startsWith('build/'));
   for (const folder of new Set(files.map((file) => dirname(file)))) {
     await mkdir(join(broken, folder), { recursive: true });
   }
