@@ -14,14 +14,8 @@ import {
   type WireObject,
   type WireValue,
 } from '../contract/index.js';
-import { isWireObject, type Path } from '../jobs/arguments/wire-value.js';
-import {
-  type JobDefinition,
-  markedValues,
-  unmarkedValues,
-  withEncryptedPaths,
-  withValuesAt,
-} from '../jobs/index.js';
+import { isWireObject, type Path, valueAt } from '../jobs/arguments/wire-value.js';
+import { type JobDefinition, leavesOf, markedValues, noteDecrypted, withValuesAt } from '../jobs/index.js';
 import {
   type Ciphertext,
   type DecryptionError,
@@ -32,41 +26,88 @@ import {
   tryDecrypt,
 } from './keyring.js';
 
-const LONG_CIPHERTEXT = 64 * 1_024;
+type Entry = {
+  readonly paths: readonly Path[];
+  /** The value at each path, and then any `Extras`. */
+  readonly values: Ciphertext;
+  /** The long strings inside those values. Each has its own ciphertext, which saves writing and parsing it as JSON. */
+  readonly texts?: readonly Ciphertext[];
+};
 
-/**
- * Encrypts the marked values, and any others for which `isSecret` is true. A job with steps always gets the entry, so that no
- * worker without a key stores the values of its steps.
- */
+interface Extras {
+  /** Where the `texts` belong. */
+  readonly textPaths?: readonly Path[];
+  readonly parts?: readonly string[];
+}
+
+/** What a job has got from the handler that pushes it. */
+export interface CopiedSecrets {
+  /** The unmarked values that hold a secret. */
+  readonly paths: readonly Path[];
+  /** The secrets that are not whole values, such as the token in a URL. The job's handler may cut them out. */
+  readonly parts: readonly string[];
+}
+
+/** No job in the state store has a string this long, so only a message can require `LONG_TEXTS_FEATURE`. */
+const LONG_TEXT = 256 * 1_024;
+
+/** A job with steps always gets the entry, so that no worker without a key stores the values of its steps. */
 export function encryptArguments(
   keyring: Keyring,
   definition: JobDefinition,
   args: WireObject,
-  isSecret?: (value: WireValue) => boolean,
+  { paths: copied, parts }: CopiedSecrets = { paths: [], parts: [] },
 ): WireObject {
-  const marked = markedValues(definition.args, args);
-  const found = isSecret
-    ? [...marked, ...unmarkedValues(args, marked).filter(({ value }) => isSecret(value))]
-    : marked;
-  if (found.length === 0 && definition.steps === undefined) return args;
-  const paths = found.map(({ path }) => path);
-  const values = keyring.encrypt(
-    purposeOf(paths),
-    found.map(({ value }) => value),
-  );
-  const placeholders = paths.map((path) => ({ path, value: ENCRYPTED }));
-  return withValuesAt({ ...args, [ENCRYPTED_ARGUMENT]: { paths, values } }, placeholders) as WireObject;
+  const paths = [...markedValues(definition.args, args).map(({ path }) => path), ...copied];
+  if (paths.length === 0 && definition.steps === undefined) return args;
+  const long = paths
+    .flatMap((path) => leavesOf(valueAt(args, path) as WireValue, path))
+    .filter(({ value }) => typeof value === 'string' && value.length >= LONG_TEXT);
+  const textPaths = long.map(({ path }) => path);
+  const withoutTexts = withPlaceholders(args, textPaths);
+  const extras: Extras[] = textPaths.length + parts.length === 0 ? [] : [{ textPaths, parts }];
+  const entry: Entry = {
+    paths,
+    values: keyring.encrypt(purposeOf(paths), [
+      ...paths.map((path) => valueAt(withoutTexts, path)),
+      ...extras,
+    ]) as Ciphertext,
+    ...(long.length > 0 && {
+      texts: long.map(({ path, value }) => keyring.encryptText(purposeOfText(path), value as string)),
+    }),
+  };
+  return withPlaceholders({ ...args, [ENCRYPTED_ARGUMENT]: entry }, paths);
+}
+
+function withPlaceholders(args: WireObject, paths: readonly Path[]): WireObject {
+  return withValues(args, paths, () => ENCRYPTED);
+}
+
+function withValues(
+  args: WireObject,
+  paths: readonly Path[],
+  valueFor: (path: Path, index: number) => WireValue,
+): WireObject {
+  if (paths.length === 0) return args;
+  return withValuesAt(
+    args,
+    paths.map((path, index) => ({ path, value: valueFor(path, index) })),
+  ) as WireObject;
 }
 
 /** Like `encodeEnvelope()`, for a new job. `JSON.stringify()` would search a long ciphertext for longer than the cipher has taken. */
 export const encodeEncryptedEnvelope: typeof encodeEnvelope = (body, fields) => {
-  const entry = body.args[ENCRYPTED_ARGUMENT] as { paths: Path[]; values: Ciphertext };
-  if (entry.values.length < LONG_CIPHERTEXT) return encodeEnvelope(body, fields);
+  const entry = body.args[ENCRYPTED_ARGUMENT] as Entry;
+  if (entry.texts === undefined && entry.values.length < LONG_TEXT) return encodeEnvelope(body, fields);
   const gap = randomUUID();
-  const args = { ...body.args, [ENCRYPTED_ARGUMENT]: { ...entry, values: gap } };
+  const withGaps = { ...entry, values: gap, ...(entry.texts && { texts: entry.texts.map(() => gap) }) };
+  const args = { ...body.args, [ENCRYPTED_ARGUMENT]: withGaps };
   const { header, body: text } = encodeEnvelope({ ...body, args }, fields);
-  const [before, after] = text.split(gap);
-  return { header, body: `${before}${entry.values}${after}` };
+  const ciphertexts = [entry.values, ...(entry.texts ?? [])];
+  return {
+    header,
+    body: text.split(gap).reduce((start, part, index) => start + ciphertexts[index - 1] + part),
+  };
 };
 
 /** Returns the exact arguments. If they cannot be decrypted, it returns them locked, with `[encrypted]` for each sensitive value. */
@@ -112,14 +153,22 @@ export function hasPlainSecrets({ args: plans }: JobDefinition, stored: WireObje
 
 function decryptArguments(keyring: Keyring, stored: WireObject): WireObject {
   const { [ENCRYPTED_ARGUMENT]: entry, ...args } = stored;
-  const { paths, values } = Object(entry) as { paths: readonly Path[]; values: Ciphertext };
+  const { paths, values, texts } = Object(entry) as Entry;
   if (typeof values !== 'string') throw decryptionFailed();
   // The paths need no check, because they are part of the associated data.
   const plain = keyring.decrypt<WireValue[]>(purposeOf(paths), values);
-  const decrypted = paths.map((path, index) => ({ path, value: plain[index] as WireValue }));
-  return withEncryptedPaths(withValuesAt(args, decrypted) as WireObject, paths);
+  const { textPaths = [], parts = [] } = (plain[paths.length] ?? {}) as Extras;
+  const withoutTexts = withValues(args, paths, (_, index) => plain[index] as WireValue);
+  const opened = withValues(withoutTexts, textPaths, (path, index) =>
+    keyring.decryptText(purposeOfText(path), String(texts?.[index])),
+  );
+  return noteDecrypted(opened, { paths, parts });
 }
 
 function purposeOf(paths: readonly Path[]): string {
   return `arguments ${JSON.stringify(paths)}`;
+}
+
+function purposeOfText(path: Path): string {
+  return `text ${JSON.stringify(path)}`;
 }

@@ -1,4 +1,4 @@
-// A ciphertext is `<key id>:<nonce and tag>:<encrypted JSON>`, the last two in base64. Its purpose is the associated data, so a value
+// A ciphertext is `<key id>:<nonce and tag>:<encrypted text>`, the last two in base64. Its purpose is the associated data, so a value
 // cannot be decrypted as another one. Purposes are part of the stored format, and must never change.
 import {
   createCipheriv,
@@ -68,12 +68,17 @@ export class Keyring {
 
   /** Returns the value itself if no key encrypts, or if it is already encrypted. */
   encrypt<Value extends object>(purpose: string, value: Value | Ciphertext): Value | Ciphertext {
-    if (this.#encrypting === undefined || typeof value === 'string') return value;
-    const [id, key] = this.#encrypting;
+    if (!this.encrypts || typeof value === 'string') return value;
+    return this.encryptText(purpose, JSON.stringify(value));
+  }
+
+  /** Call it only if `encrypts` is true. The text must be well formed. */
+  encryptText(purpose: string, text: string): Ciphertext {
+    const [id, key] = this.#encrypting as readonly [string, KeyObject];
     // A nonce that is used twice breaks the cipher, and a copy of this process would share any bytes that were fetched ahead.
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(ALGORITHM, key, nonce, CIPHER_OPTIONS).setAAD(Buffer.from(purpose));
-    const data = cipher.update(JSON.stringify(value), 'utf8');
+    const data = cipher.update(text, 'utf8');
     // It returns no further bytes, and computes the tag.
     cipher.final();
     return `${id}:${Buffer.concat([nonce, cipher.getAuthTag()]).toString('base64')}:${data.toString('base64')}`;
@@ -85,7 +90,11 @@ export class Keyring {
    * @throws MissingEncryptionKeyException or DecryptionFailedException
    */
   decrypt<Value extends object>(purpose: string, stored: Value | Ciphertext): Value {
-    if (typeof stored !== 'string') return stored;
+    return typeof stored === 'string' ? (JSON.parse(this.decryptText(purpose, stored)) as Value) : stored;
+  }
+
+  /** @throws MissingEncryptionKeyException or DecryptionFailedException */
+  decryptText(purpose: string, stored: Ciphertext): string {
     const [start, id = '', nonceAndTag = ''] = START.exec(stored) ?? [];
     if (start === undefined) throw decryptionFailed();
     const key = this.#keys.get(id);
@@ -97,7 +106,7 @@ export class Keyring {
       const plain = decipher.update(Buffer.from(stored.slice(start.length), 'base64'));
       // It returns no further bytes, and throws unless the tag matches.
       decipher.final();
-      return JSON.parse(plain.toString()) as Value;
+      return plain.toString();
     } catch {
       throw decryptionFailed();
     }

@@ -11,7 +11,7 @@ interface Branch {
 }
 
 /**
- * A radix tree that sorts its strings only as far as a search leads. Adding a string does not read it, so a large set costs
+ * A radix tree that sorts its strings only as far as a search leads. Adding a string reads one character, so a large set costs
  * little if the searched texts resemble few of its strings. The libraries for multi-pattern search build a node for every
  * character first.
  */
@@ -22,7 +22,7 @@ export class PrefixTree {
   constructor(readonly sufficientLength: number) {}
 
   add(text: string): void {
-    this.#root.unsorted.push(text);
+    passDown(this.#root, text);
   }
 
   /** Returns the length of the longest match that begins at `at`, or 0. */
@@ -55,15 +55,17 @@ function sort(branch: Branch, known: number): void {
   for (const text of unsorted) {
     const length = agreementOf(branch, text, 0, known);
     if (length < branch.end) split(branch, length);
-    if (length === text.length) {
-      branch.isWhole = true;
-      continue;
-    }
-    const children = (branch.children ??= new Map<number, Branch>());
-    const child = children.get(text.charCodeAt(length));
-    if (child === undefined) children.set(text.charCodeAt(length), leafOf(text));
-    else child.unsorted.push(text);
+    passDown(branch, text);
   }
+}
+
+/** The text begins with all the characters of the branch. */
+function passDown(branch: Branch, text: string): void {
+  if (text.length === branch.end) return void (branch.isWhole = true);
+  const children = (branch.children ??= new Map<number, Branch>());
+  const child = children.get(text.charCodeAt(branch.end));
+  if (child === undefined) children.set(text.charCodeAt(branch.end), leafOf(text));
+  else child.unsorted.push(text);
 }
 
 function split(branch: Branch, end: number): void {

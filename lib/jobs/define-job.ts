@@ -172,7 +172,7 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
 function assertDeclared(job: string, fields: readonly string[], schema: StandardSchema | undefined): void {
   // A recursive schema may refer to one that does not exist yet.
   const entries: unknown = orUndefined(() => Object(schema).shape ?? Object(schema).entries);
-  if (!isPlainObject(entries)) return;
+  if (!isPlainObject(entries) || keepsUnknownKeys(schema)) return;
   const known = Object.keys(entries);
   const unknown = fields.find(
     (field) => ![field, partsOfField(field)[0]].some((key) => known.includes(key ?? '')),
@@ -182,6 +182,14 @@ function assertDeclared(job: string, fields: readonly string[], schema: Standard
     `defineJob("${job}"): sensitive names "${unknown}", but the schema has no such field.${didYouMean(unknown, known)} Correct the ` +
       'name, write a nested field as "card.number", or add the field to the schema.',
   );
+}
+
+function keepsUnknownKeys(schema: unknown): boolean {
+  const { type, _def: zod } = Object(schema);
+  if (zod === undefined) return type === 'loose_object' || type === 'object_with_rest';
+  // Zod 3 names the type in `typeName`, and Zod 4 in `type`.
+  const { typeName, type: others = typeName ?? 'never' } = Object(zod.catchall?._def);
+  return zod.unknownKeys === 'passthrough' || !/never/i.test(others);
 }
 
 /** A worker calls the constructor with the stored data. */

@@ -20,6 +20,7 @@ export * from './job-relatives.js';
 export * from './job-steps.js';
 export * from './job.decorator.js';
 export * from './observables.js';
+export { textsIn } from './secrets/argument-secrets.js';
 export * from './secrets/running-job.js';
 export * from './secrets/secrets.js';
 export { hideUsualNames } from './secrets/usual-names.js';

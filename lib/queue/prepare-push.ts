@@ -44,7 +44,7 @@ import {
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
 import { withCaptured } from './captured-metadata.js';
-import { copyCheckOf } from './copied-secrets.js';
+import { copiedSecrets } from './copied-secrets.js';
 import {
   hasOptions,
   hasTransaction,
@@ -323,7 +323,7 @@ function argumentsOf(push: CheckedPush, budget: SizeBudget): StoredArguments {
   const warning = secretGroupWarning(definition, stored.args, group);
   if (warning !== undefined) target.warnOnce(warning);
   if (!target.keyring.encrypts) return stored;
-  const args = encryptArguments(target.keyring, definition, stored.args, copyCheckOf(push));
+  const args = encryptArguments(target.keyring, definition, stored.args, copiedSecrets(push, stored.args));
   return args === stored.args ? stored : { ...stored, args };
 }
 

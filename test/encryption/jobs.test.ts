@@ -38,6 +38,7 @@ const Checked = defineJob('checked', {
   group: ({ data }) => data.email,
 });
 
+const LONG = `${SECRET} "é😀\n`.repeat(20_000);
 const TRACKED = { track: { args: true } };
 const echo = (job) => job.data ?? job.token;
 const failedJob = ({ admin }) => waitFor('a failed job', async () => (await admin.failed.list()).jobs[0]);
@@ -72,6 +73,11 @@ describe('with a key', () => {
     ['a field named __proto__', new Fields(JSON.parse(`{ "__proto__": "${SECRET}", "to": "lovelace" }`))],
     ['data that lacks the expected fields', new Fields([SECRET])],
     ['all data', new Whole({ nested: [SECRET] })],
+    ['a long list', new Fields({ token: Array(30_000).fill(SECRET), to: 'lovelace' })],
+    [
+      'long strings',
+      new Send('lovelace', { text: LONG, bytes: Buffer.from(LONG), list: [LONG], size: 1 }, LONG),
+    ],
     ['a field with a schema', new Checked({ email: `${SECRET}@example.com`, tenant: 'lovelace' })],
     ['data that imitates a ciphertext', new Fields({ ...IMITATION, token: SECRET })],
   ])('%s is stored encrypted, and reaches the handler exactly', async (_, job) => {
@@ -122,6 +128,27 @@ describe('with a key', () => {
     await app.queue.push(new Fields({ token: SECRET }));
     await app.workers.start();
     expect((await failedJob(app)).failure.message).toBe('[redacted] was declined.');
+  });
+
+  test.each([
+    [
+      'is changed',
+      ({ texts, ...entry }) => ({ ...entry, texts: [JSON.parse(tampered(JSON.stringify(texts[0])))] }),
+    ],
+    ['is missing', (entry) => ({ ...entry, texts: [] })],
+    ['is left out', ({ paths, values }) => ({ paths, values })],
+  ])('a job fails if the ciphertext of a long string %s', async (_, change) => {
+    const { open, backend } = await sharedMemory();
+    const app = await open(KEY);
+    app.handle(Send, echo);
+    await rewrite(backend, await app.queue.push(new Send('lovelace', LONG)), (text) => {
+      const body = JSON.parse(text);
+      expect(body.requires).toContain('encryptedTexts');
+      body.args['#encrypted'] = change(body.args['#encrypted']);
+      return JSON.stringify(body);
+    });
+    await app.workers.start();
+    expect((await failedJob(app)).failure.error).toBe('DecryptionFailedException');
   });
 
   test('equal secrets have different ciphertexts', async () => {

@@ -90,6 +90,14 @@ const ROUTES = {
         last: { job: parent('last', { reads: 'flow', fails: true }), after: ['second'] },
       }),
   },
+  'a flow through the cursor of a step': {
+    quotes: ['first', 'last'],
+    push: ({ queue, relay, parent }) =>
+      queue.flow({
+        first: relay('first'),
+        last: { job: parent('last', { reads: 'flow', hasCursor: true, fails: true }), after: ['first'] },
+      }),
+  },
   'the result of a grandchild': {
     quotes: ['last', 'last child', 'last child child'],
     push: ({ queue, parent }) => queue.push(parent('last', { depth: 2, fails: true })),
@@ -148,7 +156,13 @@ function addHandlers({ queue, handle }, classes: typeof MARKED) {
   handle(classes.Parent, async ({ data }, delivery) => {
     const { steps } = delivery;
     const { depth = 0, childFails } = data;
-    const received = [data.code, await steps.run('read', () => read(data, delivery))];
+    const readOnce = async ({ cursor, checkpoint }) => {
+      if (!data.hasCursor) return read(data, delivery);
+      if (cursor !== undefined) return cursor;
+      await checkpoint(await read(data, delivery));
+      throw new Error('Once more.');
+    };
+    const received = [data.code, await steps.run('read', readOnce, { maxAttempts: 2, backoff: 0.01 })];
     if (depth > 0) {
       const name = `${data.name} child`;
       // A producer always marks: an unmarked argument is stored as it is.

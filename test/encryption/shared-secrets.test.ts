@@ -108,6 +108,15 @@ describe.each([
         steps.run('sign', async () => queue.job(await queue.push(new Sign({ token: SECRET }))).result()),
     ],
     [
+      'a key in the value of such a step',
+      (steps, queue) =>
+        steps
+          .run('sign', async () => ({
+            [await queue.job(await queue.push(new Sign({ token: SECRET }))).result()]: 1,
+          }))
+          .then((value) => Object.keys(value)[0]),
+    ],
+    [
       'the error of such a step',
       (steps, queue) =>
         steps
@@ -204,6 +213,21 @@ describe('a secret that a handler copies into an unmarked argument', () => {
   });
 
   test.each([
+    ['a URL', (token) => ({ link: linkTo({ data: { token } }) }), ({ link }) => tokenIn(link)],
+    ['a key', (token) => ({ byToken: { [token]: 1 } }), ({ byToken }) => Object.keys(byToken)[0]],
+    ['a buffer', (token) => ({ file: Buffer.from(`t=${token}`) }), ({ file }) => file.toString().slice(2)],
+  ])('stays hidden if the next job cuts it out of %s', async (_, wrap, unwrap) => {
+    const app = await open();
+    app.handle(Sign, ({ data }) => app.queue.push(new Use(wrap(data.token))));
+    app.handle(Use, ({ data }) => throwing(unwrap(data)));
+    await app.workers.start();
+    await app.queue.push(new Sign({ token: SECRET }));
+    const [{ id, failure }] = await app.failures();
+    expect(failure.message).toBe('[redacted] was declined.');
+    expect(reveals(await app.outputsOf(id), SECRET)).toBe(false);
+  });
+
+  test.each([
     ["in another application's job", SECRET, new (defineJob('foreign'))(SECRET), {}],
     ['if it is the group too', SECRET, new Use(SECRET), { group: SECRET }],
     ['if it is only a short part of the value', '1234', new Use('order-912345'), {}],
@@ -215,6 +239,22 @@ describe('a secret that a handler copies into an unmarked argument', () => {
     const id = await app.queue.job(await app.queue.push(new Sign({ token }))).result();
     expect(JSON.parse((await app.admin.browse.find('default', id)).body).args).toEqual({ data: job.data });
   });
+});
+
+test('a sensitive value that has become unreadable does not stop the worker', async () => {
+  const app = await open();
+  const Odd = defineJob('odd', { sensitive: true, maxAttempts: 1, schema: z.object({ token: z.string() }) });
+  app.handle(Odd, ({ data }) => {
+    const { proxy, revoke } = Proxy.revocable({}, {});
+    data.draft = proxy;
+    revoke();
+    return throwing(data.token);
+  });
+  app.handle(UseInSteps, (_job, { steps }) => steps.job('odd', new Odd({ token: SECRET })));
+  await app.workers.start();
+  await app.queue.push(new UseInSteps());
+  for (const { failure } of await app.failures(2))
+    expect(failure.message).toContain('[redacted] was declined.');
 });
 
 describe('the usual names of secrets', () => {

@@ -1,4 +1,5 @@
 // @module-tag no-server
+import * as v from 'valibot';
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import {
@@ -32,13 +33,24 @@ describe('a name in `sensitive`', () => {
     ['code', { code: 'x', user: { code: 'y' } }, ['code']],
     ['cardNumber', { card_number: 'x', name: 'y' }, ['card_number']],
     ['tokn', { token: 'x', name: 'y' }, ['token']],
+    ['token', { tokens: 3, user: { token: 'x' } }, ['tokens', 'user.token']],
     ['phone', { photo: 'y' }, []],
+    ['code', { mode: 'y' }, []],
   ])('%s finds its value in %o', (field, data, paths) => {
     const Pay = defineJob('pay', { sensitive: [field] });
     const definition = jobDefinition(Pay);
     const { args } = encodeArguments(definition, new Pay(data));
     expect(markedValues(definition.args, args).map(({ path }) => path.slice(1).join('.'))).toEqual(paths);
   });
+
+  test.each([
+    z.looseObject({}),
+    z.object({}).catchall(z.string()),
+    v.looseObject({}),
+    v.objectWithRest({}, v.string()),
+  ])('need not be declared by a schema that keeps unknown keys (%#)', (schema) =>
+    expect(() => defineJob('pay', { schema, sensitive: ['iban'] })).not.toThrow(),
+  );
 
   test("is rejected if the job's schema has no such field", () => {
     const schema = z.object({ card: z.object({ number: z.string() }) });
@@ -101,8 +113,21 @@ describe('redaction', () => {
     expect(redactor([secret])(`Bad input: ${secret.slice(0, 200)}...`)).toBe('Bad input: [redacted]...');
   });
 
+  test.each(['utf8', 'hex', 'base64', 'base64url'])('hides a large buffer in %s', (encoding) => {
+    const file = Buffer.from(Array.from({ length: 30_000 }, (_, index) => `é?${index}`).join());
+    const { forStorage } = Secrets.of(null, { file: { $buffer: file.toString('base64') } });
+    expect(forStorage(`(${file.toString(encoding)})`)).toBe('([redacted])');
+  });
+
   test('leaves the rest of an encoded text as it is', () => {
     expect(redactor(['é a/b'])('x%20y=%C3%A9+a%2Fb&z=%21')).toBe('x%20y=[redacted]&z=%21');
+  });
+
+  test('hides a secret that is added after a long text was redacted', () => {
+    const [secrets, text] = [Secrets.of(null, { first: 'first' }), 'first second '.repeat(100)];
+    expect(secrets.forStorage(text)).toContain('second');
+    secrets.add('second');
+    expect(secrets.forStorage(text)).not.toContain('second');
   });
 
   // A quadratic search would take hours for each of these.
@@ -119,6 +144,7 @@ describe('a received result', () => {
     ['a URL', ['tok/en+1'], (token) => `https://x.test/?t=${encodeURIComponent(token)}&u=open`],
     ['a key', ['token-1'], (token) => ({ [`of-${token}`]: 'open' })],
     ['keys that differ only by secrets', ['token-1', 'token-2'], (a, b) => ({ [a]: 1, [b]: 2, open: true })],
+    ['a key that is a number', ['42424242'], (number) => ({ [number]: 'open', 99_999_999: 'open' })],
     ['a number and a date', [4_242_424_242], (number) => [number, new Date(5), 'open']],
     ['a buffer', ['token-1'], (token) => [Buffer.from(token), 'open']],
     [

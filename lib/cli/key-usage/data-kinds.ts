@@ -10,9 +10,10 @@ interface Wording {
   sooner?(cli: (command: string) => string): string;
 }
 
-const runJobs: Wording['sooner'] = (cli) => `let a worker run them, or delete them with ${cli('job cancel')}`;
+const runJobs: Wording['sooner'] = (cli) =>
+  `let a worker run them, or delete them with ${cli('job cancel --id=<id>')}`;
 const endJobs: Wording['sooner'] = (cli) =>
-  `let the jobs end, or cancel them with ${cli('job cancel')}. Delete the steps of a failed or cancelled job with ${cli('job forget-steps')}`;
+  `let the jobs end, or cancel them with ${cli('job cancel --id=<id>')}. Delete the steps of a failed or cancelled job with ${cli('job forget-steps')}`;
 
 const KINDS = {
   ready: { label: 'ready jobs', end: 'they and their chains have run', sooner: runJobs },
@@ -21,7 +22,7 @@ const KINDS = {
     end: 'they and their chains have run',
     beforeTime: 'The last is due on',
     sooner: (cli) =>
-      `run them earlier with ${cli('job reschedule')}, or delete them with ${cli('job cancel')}`,
+      `run them earlier with ${cli('job reschedule --id=<id>')}, or delete them with ${cli('job cancel --id=<id>')}`,
   },
   running: { label: 'running jobs', end: 'they and their chains have run' },
   failed: {
@@ -29,13 +30,13 @@ const KINDS = {
     end: 'they are deleted',
     beforeTime: 'Retention deletes the last at the first failure in its queue after',
     sooner: (cli) =>
-      `retry them with ${cli('failed retry --all')}, or delete them with ${cli('failed flush')}`,
+      `let them succeed with ${cli('failed retry --all')}, or delete them with ${cli('failed flush --queue=<queue>')}. Both also affect the failed jobs that do not need this key`,
   },
   outbox: {
     label: 'jobs in the outbox',
     end: 'they have been relayed and have run',
     beforeTime: 'The last is due on',
-    sooner: (cli) => `let a worker relay them, or delete them with ${cli('job cancel')}`,
+    sooner: (cli) => `let a worker relay them, or delete them with ${cli('job cancel --id=<id>')}`,
   },
   'outbox-failed': {
     label: 'failed jobs of the outbox',
@@ -47,7 +48,8 @@ const KINDS = {
     label: 'statuses in the history',
     end: 'their retention ends',
     beforeTime: 'The last expires on',
-    sooner: (cli) => `delete them with ${cli('history clear')}`,
+    sooner: (cli) =>
+      `delete them with ${cli('history clear --queue=<queue>')}, which deletes the queue's other statuses too`,
   },
   status: {
     label: 'statuses outside the history',
@@ -59,7 +61,7 @@ const KINDS = {
     end: 'they have ended',
     beforeTime: 'The last deadline is on',
     sooner: (cli) =>
-      `list them with ${cli('job waiting')}, and use ${cli('job signal')} or ${cli('job cancel')}`,
+      `list them with ${cli('job waiting')}, and use ${cli('job signal')} or ${cli('job cancel --id=<id>')}`,
   },
   'steps-state': {
     label: 'signals, cursors and copies of jobs with steps',

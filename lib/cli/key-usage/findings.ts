@@ -73,7 +73,7 @@ function withoutData(
   const caveat = hasStateStore ? '' : ', and if the application has no state store on another server';
   return about(
     'none',
-    `is needed by no stored data of "${name}". You can remove it from that connection if no producer encrypts with it${caveat}`,
+    `is needed by no stored data of "${name}". You can remove it from that connection if no producer encrypts with it${caveat}. If you have just added it for a rotation, keep it`,
   );
 }
 
@@ -81,10 +81,12 @@ function ofData(
   connection: QueueConnection,
   keyId: string,
   { kinds }: KeyUse,
-  { encrypting }: KnownKeys,
+  { configured, encrypting }: KnownKeys,
   { isCutShort }: KeyUsage,
 ): KeyFinding[] {
   const cli = (command: string): string => `\`${commandFor(connection, command)}\``;
+  // Deleting data is pointless while its key encrypts more, and a missing key needs another fix.
+  const isRetiring = configured.has(keyId) && !encrypting.has(keyId);
   return [...DATA_KINDS].flatMap(([data, { label, end, beforeTime, sooner }]) => {
     const total = kinds.get(data);
     if (total === undefined) return [];
@@ -95,8 +97,7 @@ function ofData(
     const when =
       until && `. ${beforeTime} ${until.slice(0, 16).replace('T', ' ')} UTC${isCutShort ? ' or later' : ''}`;
     const message = `key ${keyId} is needed by ${label} (${amount}), until ${end}${when ?? ''}`;
-    // Deleting data is pointless while its key encrypts more.
-    const mend = sooner && !encrypting.has(keyId) ? `to end that sooner, ${sooner(cli)}` : null;
+    const mend = sooner && isRetiring ? `to end that sooner, ${sooner(cli)}` : null;
     return { ...ok(TOPIC, message), mend, keyId, need: 'needed', data, count, until };
   });
 }
@@ -122,9 +123,9 @@ function ofMissingKey(
   if (places.length === 0) return [];
   const message =
     `key ${keyId} is missing from ${places.join(' and from ')}, but stored data${inQueues(queues)} needs it. ` +
-    'A worker without the key cannot run those jobs, and they keep waiting';
+    'A worker without the key postpones those jobs. Where failed jobs are kept for 30 days, they fail after the grace';
   const fix =
-    'add the key to `encryption.keys` or QUEUE_ENCRYPTION_KEYS in every process' +
+    'add the key to `encryption.keys` or QUEUE_ENCRYPTION_KEYS in every process, and retry the jobs that have failed' +
     (lacking.length === 0 ? '. If only this command lacks it, no job is affected' : '');
   return [{ ...warning(TOPIC, message, fix), keyId, need: 'missing' }];
 }

@@ -138,7 +138,9 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
       telemetry.within(span, job, () => perform(session, work, context)),
     );
     if (stop !== undefined) throw stop;
-    const outcome = succeeded(storedValue(session, work, value));
+    const result = storedValue(session, work, value);
+    // A replay does not read the results of other jobs again. It finds their secrets by comparing the two copies.
+    const outcome = { ...succeeded(result), ...(session.secrets.hasReceived && { value: result }) };
     telemetry.endStep(span, job, undefined);
     const hidden = work.sensitive && HIDDEN;
     return { ...step, ...outcome, ...hidden, attempts, finishedAt: session.now, hasUndo: work.hasUndo };

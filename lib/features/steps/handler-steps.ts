@@ -319,7 +319,7 @@ export class HandlerSteps extends JobSteps {
   #valueOf(stored: StoredStep): unknown {
     const step = decryptStep(this.#session.keyring, stored);
     if (step.state === 'failed') throw errorOfStep(step);
-    return valueOf(this.#session.delivery.job.class, step.value);
+    return valueOf(this.#session.delivery.job.class, step.value, this.#session.secrets);
   }
 
   /** Stores the start of a wait, so that no replay moves its end. */

@@ -1,6 +1,5 @@
 import * as v from 'valibot';
 import type { StateOutcome, StateWrite } from '../../contract/index.js';
-import type { Ciphertext } from '../../encryption/index.js';
 import { randomText } from '../../internal/random.js';
 import {
   ABSENT,
@@ -11,7 +10,7 @@ import {
   type RecordType,
 } from '../../state/index.js';
 import { type Leftovers, UNFINISHED_SECONDS } from '../tracking/index.js';
-import { type Failure, stepKeyOf, type StoredStep } from './stored-step.js';
+import { type Failure, type Quoting, stepKeyOf, type StoredStep } from './stored-step.js';
 
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
@@ -31,12 +30,8 @@ export type JournalEntry = (
   | StoredStep
   | { readonly failure: Failure }
   | { readonly retry: true; readonly round?: number }
-) & {
-  /** The secrets in the entry's value or error, if the job has received some from other jobs. */
-  readonly quotedSecrets?: QuotedSecrets;
-};
-
-type QuotedSecrets = readonly string[] | Ciphertext;
+) &
+  Quoting;
 
 type ChildStep = StoredStep & { readonly child: string };
 
@@ -74,7 +69,8 @@ export class Journal {
   /** By `stepKeyOf()`. */
   readonly steps = new Map<string, StoredStep>();
   readonly takenSignals = new Set<string>();
-  readonly quotedSecrets: QuotedSecrets[] = [];
+  /** The entries that quote secrets, also those from before a retry. */
+  readonly quoting: Quoting[] = [];
   /** All children, also those from before a retry. */
   readonly children = new Set<string>();
   /** The children from before the last retry that it has yet to resume. */
@@ -349,7 +345,7 @@ export class Journal {
     this.deadlineAt = page.deadlineAt || this.deadlineAt;
     for (const entry of page.entries) {
       this.length += 1;
-      if (entry.quotedSecrets !== undefined) this.quotedSecrets.push(entry.quotedSecrets);
+      if (entry.quotedSecrets !== undefined) this.quoting.push(entry);
       if ('retry' in entry) this.#retry(entry.round);
       else if ('failure' in entry) this.failure = entry.failure;
       else this.#addStep(entry);

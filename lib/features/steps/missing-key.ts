@@ -17,8 +17,8 @@ export function waitForKey(
   const deadlineAt = ownDeadlineOf(session) ?? job.body.parent?.deadlineAt;
   if (deadlineAt === undefined) return given;
   if ((session?.now ?? Date.now()) >= deadlineAt) return given.action === 'fail' ? undefined : given;
-  const spendsNoAttempt = given.action === 'postpone' && (freeDeferral || given.needsCopy);
-  return spendsNoAttempt ? given : worker.postponements.untilKey(job, given.error);
+  if (given.action !== 'postpone') return worker.postponements.untilKey(job, given.error);
+  return freeDeferral ? given : { ...given, needsCopy: true };
 }
 
 /** Returns undefined if the job has neither undos nor children. */

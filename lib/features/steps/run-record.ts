@@ -26,7 +26,7 @@ import {
 } from '../../state/index.js';
 import { resendTimeOf } from './horizon.js';
 import { expiryAfter, type Extent, type Journal } from './journal.js';
-import type { ShownStep } from './stored-step.js';
+import type { Quoting, ShownStep } from './stored-step.js';
 
 export const STEPS_PREFIX = timerPrefix('steps');
 
@@ -83,7 +83,7 @@ export interface Run {
   /** The hashes of the keys of all signals so far. */
   readonly keys: readonly string[];
   /** By idempotency key. */
-  readonly cursors?: Readonly<Record<string, StoredResult>>;
+  readonly cursors?: Readonly<Record<string, StoredResult & Quoting>>;
   /** How many deliveries have left the cursors different from how they found them. */
   readonly cursorMoves?: number | undefined;
   /** The length of the journal when the job last parked. A sharded store can lose one of those pages and keep the later ones. */

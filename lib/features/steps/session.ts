@@ -32,7 +32,7 @@ import {
 import type { JournalEntry, Journal } from './journal.js';
 import { type Run, runIn, type RunView, withCursors, withoutTakenSignals } from './run-record.js';
 import type { Steps } from './steps.js';
-import { HIDDEN, stepKeyOf, type StoredStep, valueOf } from './stored-step.js';
+import { HIDDEN, type Quoting, stepKeyOf, type StoredStep, valueOf } from './stored-step.js';
 
 const MAX_PAGE_BYTES = 512 * 1_024;
 const MAX_CURSORS = 100;
@@ -89,8 +89,8 @@ export class Session {
     this.#cursorMoves = new CursorMoves(this.keyring, view.value);
     this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.newDeadline());
     for (const step of journal.steps.values()) if (step.isSensitive) this.#hide(step);
-    for (const stored of journal.quotedSecrets) {
-      const quoted = tryDecrypt(() => this.keyring.decrypt(PURPOSES.quotedSecrets, stored));
+    for (const { quotedSecrets = [] } of [...journal.quoting, ...Object.values(view.value?.cursors ?? {})]) {
+      const quoted = tryDecrypt(() => this.keyring.decrypt(PURPOSES.quotedSecrets, quotedSecrets));
       if (!isDecryptionError(quoted)) this.secrets.receive(quoted);
     }
   }
@@ -213,16 +213,15 @@ export class Session {
 
   /** The entry is encrypted once, because a repeated write must have the same text. */
   append(entry: JournalEntry): Promise<void> {
-    return this.#writes.add({ ...encryptEntry(this.keyring, entry), ...this.#quotedBy(entry) });
+    return this.#writes.add({
+      ...encryptEntry(this.keyring, entry),
+      ...this.#quotedBy(errorIn(entry)),
+    });
   }
 
-  /** A replay gets a step's value or error without reading the result from which a secret in it has come. */
-  #quotedBy(entry: JournalEntry): Pick<JournalEntry, 'quotedSecrets'> | undefined {
-    if (!this.secrets.hasReceived || 'retry' in entry || ('name' in entry && entry.isSensitive))
-      return undefined;
-    const quoted = this.secrets.foundIn(
-      'failure' in entry ? entry.failure.thrown : [entry.value, entry.thrown],
-    );
+  /** A replay gets a stored error or cursor without reading the result from which a secret in it has come. */
+  #quotedBy(value: unknown): Quoting | undefined {
+    const quoted = this.secrets.hasReceived ? this.secrets.foundIn(value) : [];
     if (quoted.length === 0) return undefined;
     return { quotedSecrets: this.keyring.encrypt(PURPOSES.quotedSecrets, quoted) };
   }
@@ -237,7 +236,7 @@ export class Session {
 
   /** A cursor is not in the journal, which would grow with each one. */
   async storeCursor(key: string, plain: StoredResult): Promise<void> {
-    const cursor = encryptResult(this.keyring, PURPOSES.cursor, plain);
+    const cursor = { ...encryptResult(this.keyring, PURPOSES.cursor, plain), ...this.#quotedBy(plain) };
     await this.updateRun((run) => {
       const cursors = { ...run.cursors, [key]: cursor };
       const moves = this.#cursorMoves.after(key, plain);
@@ -352,4 +351,9 @@ export class Session {
     this.delivery.abort(cause);
     return (this.#broken ??= new Interruption(cause.message, { cause }));
   }
+}
+
+function errorIn(entry: JournalEntry): unknown {
+  if ('failure' in entry) return entry.failure.thrown;
+  return 'retry' in entry ? undefined : entry.thrown;
 }

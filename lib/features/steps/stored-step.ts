@@ -10,7 +10,7 @@ import {
   UnserializableResultException,
   type WireValue,
 } from '../../contract/index.js';
-import type { Ciphertext } from '../../encryption/index.js';
+import { type Ciphertext, NO_KEYS } from '../../encryption/index.js';
 import { must, type Schema } from '../../internal/options.js';
 import { isPlainObject } from '../../jobs/arguments/wire-value.js';
 import { REDACTED, type Secrets } from '../../jobs/index.js';
@@ -59,6 +59,12 @@ export interface StoredStep extends ShownStep {
   readonly isPushed?: true | undefined;
   /** The journal's last place when a `run` began. Any other step is stored when it begins. */
   readonly after?: number | undefined;
+}
+
+/** An entry of the journal with an error, or a cursor. */
+export interface Quoting {
+  /** The secrets in it, if the job has received some from other jobs. */
+  readonly quotedSecrets?: readonly string[] | Ciphertext;
 }
 
 /** A step after decryption. */
@@ -130,9 +136,9 @@ export function smallValue(value: unknown, maxBytes: number): StoredResult | nul
 }
 
 /** Returns a new copy each time, because a handler may change it. */
-export function valueOf(job: string, stored: StoredResult = {}): unknown {
+export function valueOf(job: string, stored: StoredResult = {}, receiver?: Secrets): unknown {
   const value = stored.exactResult ?? stored.result;
-  return exactResultOf(job, typeof value === 'object' ? structuredClone(stored) : stored);
+  return exactResultOf(job, typeof value === 'object' ? structuredClone(stored) : stored, NO_KEYS, receiver);
 }
 
 /** The name, the message, the stack and the simple fields of an error. They are not redacted, unless a text had to be cut. */

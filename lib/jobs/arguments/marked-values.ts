@@ -33,7 +33,7 @@ export function markedValues(plans: readonly Marks[], args: WireObject, above: P
 
 /**
  * Returns the values that `fields` name, such as `token` or `card.number`. A name that leads nowhere must not leave a secret in
- * the clear. So a key that differs by a typo counts too, and otherwise the name's last part counts at any depth. A value that is not
+ * the clear. So a key that differs by a typo counts too, and so does the name's last part at any depth. A value that is not
  * an object counts as a whole, and so does an array.
  */
 export function markedFields(value: WireValue, fields: readonly string[], path: Path = []): MarkedValue[] {
@@ -45,8 +45,8 @@ export function markedFields(value: WireValue, fields: readonly string[], path: 
   for (const field of fields) {
     const [first, rest] = Object.hasOwn(value, field) ? [field, ''] : splitField(field);
     const key = Object.hasOwn(value, first) ? first : misspelled(first, keys);
-    if (key === undefined) lost.push(field);
-    else below.getOrInsert(key, []).push(rest);
+    if (key !== first) lost.push(field);
+    if (key !== undefined) below.getOrInsert(key, []).push(rest);
   }
   const lastParts = lost.flatMap((field) => partsOfField(field).slice(-1));
   return keys.flatMap((key) => {
@@ -82,7 +82,9 @@ function splitField(field: string): [first: string, rest: string] {
 function misspelled(name: string, keys: readonly string[]): string | undefined {
   const plain = (text: string): string => text.toLowerCase().replaceAll(/[-_\s]/g, '');
   const wanted = plain(name);
-  return keys.find((key) => plain(key) === wanted) ?? nearMiss(name, keys, 1) ?? undefined;
+  // Another first letter makes another word, as in `code` and `mode`.
+  const alike = keys.filter((key) => key[0] === name[0]);
+  return keys.find((key) => plain(key) === wanted) ?? nearMiss(name, alike, 1) ?? undefined;
 }
 
 function hasKey(value: WireValue, name: string): boolean {
@@ -93,21 +95,14 @@ function hasKey(value: WireValue, name: string): boolean {
   );
 }
 
-/** Returns the values outside the `marked` ones. An array is one value. */
-export function unmarkedValues(
+/** Returns the values inside nested objects. An array is one value, and so is an object for which `isWhole` is true. */
+export function leavesOf(
   value: WireValue,
-  marked: readonly MarkedValue[],
-  path: Path = [],
+  path: Path,
+  isWhole?: (object: WireObject) => boolean,
 ): MarkedValue[] {
-  if (marked.some((each) => each.path.length === path.length)) return [];
-  if (!isWireObject(value)) return [{ path, value }];
-  return Object.entries(value).flatMap(([key, inner]) =>
-    unmarkedValues(
-      inner,
-      marked.filter((each) => each.path[path.length] === key),
-      [...path, key],
-    ),
-  );
+  if (!isWireObject(value) || isWhole?.(value)) return [{ path, value }];
+  return Object.entries(value).flatMap(([key, inner]) => leavesOf(inner, [...path, key], isWhole));
 }
 
 /** Returns a copy with each of `replacements` at its path. It shares everything else with the original. */
@@ -124,22 +119,29 @@ export function withValuesAt(
   return copy;
 }
 
-const ENCRYPTED_PATHS = Symbol('kinetis-queue:encrypted-paths');
-
-/** Notes on decrypted arguments which of them arrived encrypted. */
-export function withEncryptedPaths(args: WireObject, paths: readonly Path[]): WireObject {
-  return paths.length === 0 ? args : Object.defineProperty(args, ENCRYPTED_PATHS, { value: paths });
+/** What was encrypted in a job's arguments. */
+export interface Decrypted {
+  readonly paths: readonly Path[];
+  /** The secrets that are only parts of those values. */
+  readonly parts: readonly string[];
 }
 
-export function encryptedPathsOf(args: WireObject): readonly Path[] {
-  return (Reflect.get(args, ENCRYPTED_PATHS) as readonly Path[] | undefined) ?? [];
+const DECRYPTED = Symbol('kinetis-queue:decrypted');
+const NOTHING: Decrypted = { paths: [], parts: [] };
+
+export function noteDecrypted(args: WireObject, decrypted: Decrypted): WireObject {
+  return decrypted.paths.length === 0 ? args : Object.defineProperty(args, DECRYPTED, { value: decrypted });
+}
+
+export function decryptedIn(args: WireObject): Decrypted {
+  return (Reflect.get(args, DECRYPTED) as Decrypted | undefined) ?? NOTHING;
 }
 
 /** Whether some of these arguments are sensitive, or may be. They can be encrypted or decrypted. */
 export function mayHaveSecrets(plans: readonly Marks[], args: WireObject = {}): boolean {
   return (
     plans.some((plan) => plan.sensitive || plan.sensitiveFields || plan.parts) ||
-    encryptedPathsOf(args).length > 0 ||
+    decryptedIn(args).paths.length > 0 ||
     Object(args[ENCRYPTED_ARGUMENT]).paths?.length > 0
   );
 }
@@ -149,7 +151,7 @@ export function withProducersMarks<Plan extends Marks>(
   plans: readonly Plan[],
   args: WireObject,
 ): readonly Plan[] {
-  return withMarksAt(plans, encryptedPathsOf(args));
+  return withMarksAt(plans, decryptedIn(args).paths);
 }
 
 function withMarksAt<Plan extends Marks>(plans: readonly Plan[], paths: readonly Path[]): readonly Plan[] {

@@ -1,5 +1,6 @@
 // A job stores its schema's input, and its handler gets the output. These functions compare the two.
 import { inspect, isDeepStrictEqual, types } from 'node:util';
+import { orUndefined } from '../../internal/or-undefined.js';
 import { findAtAnyTime } from '../../internal/past-clock.js';
 import { isPlainObject, type Path, valueAt } from './wire-value.js';
 
@@ -145,13 +146,17 @@ function isContainer(value: unknown): value is Record<string, unknown> {
   return Array.isArray(value) || isPlainObject(value);
 }
 
-/** Returns a value and everything in it. An output can have cycles, and a getter in it is not called. */
+/** Returns a value and everything in it. An output can have cycles, a getter in it is not called, and a proxy may throw. */
 export function partsOf(value: unknown): Set<unknown> {
   const parts = new Set([value]);
   for (const part of parts) {
     if (typeof part !== 'object' || part === null || ArrayBuffer.isView(part)) continue;
     if (types.isMap(part) || types.isSet(part)) for (const each of part.values()) parts.add(each);
-    else for (const key of Object.keys(part)) parts.add(Object.getOwnPropertyDescriptor(part, key)?.value);
+    else for (const each of orUndefined(() => dataValuesOf(part)) ?? []) parts.add(each);
   }
   return parts;
+}
+
+function dataValuesOf(object: object): unknown[] {
+  return Object.keys(object).map((key): unknown => Object.getOwnPropertyDescriptor(object, key)?.value);
 }

@@ -1,14 +1,10 @@
 // Turns sensitive values into the strings that an error, a log or a result may quote.
+import { types } from 'node:util';
 import type { WireObject, WireValue } from '../../contract/index.js';
 import { orUndefined } from '../../internal/or-undefined.js';
 import type { ArgumentPlan } from '../arguments/argument-plan.js';
 import { bufferCodec } from '../arguments/built-in-codecs.js';
-import {
-  encryptedPathsOf,
-  fieldPathsIn,
-  markedFields,
-  withProducersMarks,
-} from '../arguments/marked-values.js';
+import { decryptedIn, fieldPathsIn, markedFields, withProducersMarks } from '../arguments/marked-values.js';
 import { partsOf, secretParts } from '../arguments/schema-output.js';
 import { BUFFER_TAG } from '../arguments/tagged-codec.js';
 import { isWireObject, valueAt } from '../arguments/wire-value.js';
@@ -39,7 +35,8 @@ export function forEachSecret(plans: readonly ArgumentPlan[] | null, args: WireO
 
 function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject): SensitiveValues {
   // The class in this process may lack an argument that the producer has encrypted.
-  const stored = new Set(encryptedPathsOf(args).map((path) => valueAt(args, path)));
+  const { paths, parts } = decryptedIn(args);
+  const stored = new Set([...paths.map((path) => valueAt(args, path)), parts]);
   const values = { stored, decoded: [] };
   addSensitiveValues(values, withProducersMarks(plans, args), args, false);
   return values;
@@ -83,15 +80,30 @@ function forEachStoredText(value: unknown, visit: Visit): void {
   if (Array.isArray(value)) return value.forEach((each) => forEachStoredText(each, visit));
   for (const key in value) {
     const field: unknown = value[key as keyof object];
-    if (key === BUFFER_TAG && typeof field === 'string') visit(Buffer.from(field, 'base64'));
-    forEachStoredText(field, visit);
+    if (key === BUFFER_TAG && typeof field === 'string') visit({ base64: field });
+    else forEachStoredText(field, visit);
   }
 }
 
 /** Visits the strings, numbers and buffers in any value of the application. */
-export function forEachText(value: unknown, visit: Visit): void {
+export function forEachText(value: unknown, visit: (secret: string | Buffer) => void): void {
   for (const part of partsOf(value)) {
-    if (['string', 'number', 'bigint'].includes(typeof part) || part instanceof URL) visit(String(part));
+    if (['string', 'number', 'bigint'].includes(typeof part)) visit(String(part));
+    // A proxy may throw on any check.
+    else if (types.isProxy(part)) continue;
+    else if (part instanceof URL) visit(part.href);
     else if (Buffer.isBuffer(part)) visit(part);
   }
+}
+
+/** Returns the texts in which stored data may quote a secret: its strings, numbers and keys, and the contents of its buffers. */
+export function textsIn(value: unknown): string[] {
+  if (typeof value === 'string' || typeof value === 'number') return [String(value)];
+  if (typeof value !== 'object' || value === null) return [];
+  if (Array.isArray(value)) return value.flatMap(textsIn);
+  return Object.entries(value).flatMap(([key, field]) =>
+    key === BUFFER_TAG && typeof field === 'string'
+      ? [field, Buffer.from(field, 'base64').toString()]
+      : [key, ...textsIn(field)],
+  );
 }

@@ -17,14 +17,20 @@ export function hiddenParts(exact: unknown, shown: unknown): Set<string> {
     if (Array.isArray(value) && Array.isArray(copy)) {
       value.forEach((each, index) => compare(each, copy[index]));
     } else if (isPlainObject(value) && isPlainObject(copy)) {
-      const copyKeys = Object.keys(copy);
-      const keys = Object.keys(value);
-      keys.forEach((key, index) => {
-        // Keys that differ only by their secrets have become one key.
-        const copyKey = Object.hasOwn(copy, key) ? key : copyKeys.length === keys.length && copyKeys[index];
-        compare(key, copyKey || REDACTED);
-        compare(Reflect.get(value, key), copyKey === false ? REDACTED : Reflect.get(copy, copyKey ?? key));
-      });
+      const changed = Object.keys(value).filter((key) => !Object.hasOwn(copy, key));
+      const redactedKeys = Object.keys(copy).filter((key) => !Object.hasOwn(value, key));
+      // Keys that differ only by their secrets have become one key, and then nothing tells whose value it has.
+      const pairs = new Map(
+        changed.map((key, index) => [
+          key,
+          changed.length === redactedKeys.length ? redactedKeys[index] : undefined,
+        ]),
+      );
+      for (const [key, field] of Object.entries(value)) {
+        const copyKey = pairs.has(key) ? pairs.get(key) : key;
+        compare(key, copyKey ?? REDACTED);
+        compare(field, copyKey === undefined ? REDACTED : Reflect.get(copy, copyKey));
+      }
     } else if (typeof copy === 'string' && copy !== value && copy.includes(REDACTED)) {
       if (typeof value === 'string') add(hiddenIn(value, copy));
       else

@@ -1,8 +1,7 @@
 // Finds secrets in a text. The time is linear in the length of the text and in the size of the secrets.
 import { ENCRYPTED } from '../../contract/index.js';
 import { PrefixTree } from '../../internal/prefix-tree.js';
-import { REDACTED } from '../arguments/schema-output.js';
-import { findInAnyEncoding, percentDecoded, type Span } from './encodings.js';
+import { percentDecoded, type Span } from './encodings.js';
 
 /** Hiding shorter values would hide ordinary counts and flags. */
 const MIN_LENGTH = 3;
@@ -18,20 +17,21 @@ const START_LENGTH = 16 * QUOTED_LENGTH;
 
 const BUFFER_ENCODINGS = ['utf8', 'hex', 'base64', 'base64url'] as const;
 
-export type Secret = string | Buffer;
+/** The last one is a buffer in its stored form. */
+export type Secret = string | Buffer | { readonly base64: string };
 
 export class SecretIndex {
-  isEmpty = true;
+  /** How many secrets were added. Some may count several times. */
+  size = 0;
   readonly #short = new Set<string>();
   readonly #long = new PrefixTree(QUOTED_LENGTH);
   /** The large secrets that no text has quoted yet, with the starts of their spellings. */
   readonly #large = new Map<Secret, readonly string[]>();
 
   add(secret: Secret): void {
-    if (secret.length < LARGE_LENGTH) return this.#addSpellings(secret);
-    const start =
-      typeof secret === 'string' ? secret.slice(0, START_LENGTH) : secret.subarray(0, START_LENGTH);
-    this.isEmpty = false;
+    const start = startIfLarge(secret);
+    if (start === null) return this.#addSpellings(secret);
+    this.size += 1;
     this.#large.set(
       secret,
       spellingsOf(start).map((text) => text.slice(0, QUOTED_LENGTH)),
@@ -39,12 +39,16 @@ export class SecretIndex {
   }
 
   #addSpellings(secret: Secret): void {
-    for (const text of spellingsOf(secret)) {
-      if (text.length < MIN_LENGTH || text === ENCRYPTED) continue;
-      this.isEmpty = false;
-      if (text.length === MIN_LENGTH) this.#short.add(text);
-      else this.#long.add(text);
-    }
+    // Most secrets have one spelling, and a job can have hundreds of thousands.
+    if (typeof secret === 'string' && !secret.includes('%')) this.#addText(secret);
+    else for (const text of spellingsOf(secret)) this.#addText(text);
+  }
+
+  #addText(text: string): void {
+    if (text.length < MIN_LENGTH || text === ENCRYPTED) return;
+    this.size += 1;
+    if (text.length === MIN_LENGTH) this.#short.add(text);
+    else this.#long.add(text);
   }
 
   /** The spans can overlap, because one secret may begin inside another. */
@@ -67,17 +71,15 @@ export class SecretIndex {
   }
 }
 
-export function spellingsOf(secret: Secret): string[] {
-  if (typeof secret !== 'string') return BUFFER_ENCODINGS.map((encoding) => secret.toString(encoding));
-  // A URL leaves the escapes that a secret already has, and adds its own. Decoding it undoes both.
-  return secret.includes('%') ? [secret, percentDecoded(secret)] : [secret];
+function startIfLarge(secret: Secret): Secret | null {
+  if (typeof secret === 'string') return secret.length < LARGE_LENGTH ? null : secret.slice(0, START_LENGTH);
+  if (Buffer.isBuffer(secret)) return secret.length < LARGE_LENGTH ? null : secret.subarray(0, START_LENGTH);
+  return secret.base64.length < LARGE_LENGTH ? null : { base64: secret.base64.slice(0, START_LENGTH) };
 }
 
-/** Puts `[redacted]` in place of each secret, also where it is escaped. */
-export function withoutSecrets(text: string, spansIn: (form: string) => Span[]): string {
-  const spans = findInAnyEncoding(text, spansIn);
-  if (spans.length === 0) return text;
-  const kept = spans.map(([start], index) => text.slice(spans[index - 1]?.[1] ?? 0, start));
-  // The quoted part of a long secret can end inside a surrogate pair.
-  return [...kept, text.slice(spans.at(-1)?.[1])].join(REDACTED).toWellFormed();
+export function spellingsOf(secret: Secret): string[] {
+  // A URL leaves the escapes that a secret already has, and adds its own. Decoding it undoes both.
+  if (typeof secret === 'string') return [secret, percentDecoded(secret)];
+  const buffer = Buffer.isBuffer(secret) ? secret : Buffer.from(secret.base64, 'base64');
+  return BUFFER_ENCODINGS.map((encoding) => buffer.toString(encoding));
 }

@@ -1,9 +1,10 @@
 import type { WireObject } from '../../contract/index.js';
 import type { ArgumentPlan } from '../arguments/argument-plan.js';
-import { forEachSecret, forEachText } from './argument-secrets.js';
+import { forEachSecret, forEachText, textsIn } from './argument-secrets.js';
 import { findInAnyEncoding } from './encodings.js';
 import { hiddenParts } from './hidden-parts.js';
-import { type Secret, SecretIndex, withoutSecrets } from './secret-index.js';
+import { Redactor } from './redactor.js';
+import { type Secret, SecretIndex } from './secret-index.js';
 import { forEachNamedString } from './usual-names.js';
 
 /** Puts `[redacted]` in place of each secret. */
@@ -37,6 +38,8 @@ export class Secrets {
   #marked: SecretIndex | undefined;
   #named: SecretIndex | undefined;
   #received: Set<string> | undefined;
+  #stored: Redactor | undefined;
+  #shown: Redactor | undefined;
 
   constructor(jobs: readonly JobArguments[] = []) {
     this.#jobs = jobs;
@@ -48,26 +51,26 @@ export class Secrets {
 
   /** Redacts for all of them at once. One after another, a short secret could break up a longer one, whose rest would then show. */
   static forDisplayOfAll(all: readonly Secrets[]): Redact {
-    const indexes = [...new Set(all)].flatMap((each) => [each.#markedIndex, each.#namedIndex]);
-    return (text) => redacted(text, indexes);
+    const redactor = new Redactor([...new Set(all)].flatMap((each) => [each.#markedIndex, each.#namedIndex]));
+    return (text) => redactor.redact(text);
   }
 
   get isEmpty(): boolean {
-    return this.#markedIndex.isEmpty;
+    return this.#markedIndex.size === 0;
   }
 
   get hasUsualNames(): boolean {
-    return !this.#namedIndex.isEmpty;
+    return this.#namedIndex.size > 0;
   }
 
   /** For what is stored: errors, results, progress and the job's log. */
   get forStorage(): Redact {
-    return (text) => redacted(text, [this.#markedIndex]);
+    return (text) => (this.#stored ??= new Redactor([this.#markedIndex])).redact(text);
   }
 
   /** For logs, traces and displays. It also hides the arguments that have the usual names of secrets. */
   get forDisplay(): Redact {
-    return (text) => redacted(text, [this.#markedIndex, this.#namedIndex]);
+    return (text) => (this.#shown ??= new Redactor([this.#markedIndex, this.#namedIndex])).redact(text);
   }
 
   /** The secrets that have come from other jobs. */
@@ -108,14 +111,14 @@ export class Secrets {
       forEachSecret(definition.args, args, (text) => index.add(text));
   }
 
-  /** Returns the secrets that the strings and numbers of a value quote. */
+  /** Returns the secrets that stored data quotes. */
   foundIn(value: unknown): string[] {
     const found = new Set<string>();
     const note = (form: string): [] => {
       for (const span of this.#markedIndex.spansIn(form)) found.add(form.slice(...span));
       return [];
     };
-    if (!this.isEmpty) forEachText(value, (text) => findInAnyEncoding(String(text), note));
+    if (!this.isEmpty) for (const text of textsIn(value)) findInAnyEncoding(text, note);
     return [...found];
   }
 
@@ -134,11 +137,4 @@ export class Secrets {
     for (const job of this.#jobs) read(job, (text) => index.add(text));
     return index;
   }
-}
-
-function redacted(text: string, indexes: readonly SecretIndex[]): string {
-  if (indexes.every(({ isEmpty }) => isEmpty)) return text;
-  return withoutSecrets(text, (form) =>
-    indexes.flatMap((index) => (index.isEmpty ? [] : index.spansIn(form))),
-  );
 }

@@ -24,6 +24,7 @@ export function encryptedJobs(connection: QueueConnection): Feature {
 
   /** On SQS each delivery counts as an attempt, and a message expires. A copy has neither this delivery nor that age. */
   const replaceMessage: Feature['afterRun'] = (delivery, verdict) => {
+    // A redelivery repeats the verdict of a delivery that could not be settled, whose copy exists already.
     if (!('needsCopy' in verdict) || verdict.isResent) return undefined;
     if (!canReplace(delivery, backend.capabilities, verdict.delaySeconds)) return undefined;
     return sendCopy(backend, delivery.job, verdict.delaySeconds).then((isStored) =>

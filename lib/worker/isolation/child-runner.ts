@@ -8,9 +8,9 @@ import {
   type JobDefinition,
   JobDelivery,
   type JobOwner,
+  noteDecrypted,
   rebuildJob,
   Secrets,
-  withEncryptedPaths,
 } from '../../jobs/index.js';
 import { cleanText, storedProgress, storedResult, TelemetryGuard } from '../../queue/index.js';
 import { throughMiddleware } from '../delivery/middleware.js';
@@ -90,7 +90,7 @@ export class ChildRunner {
     const outcome = await new Promise<RunOutcome>((end, reject) => {
       const job = new QueuedJob({ queue, header, body, leaseSeconds, handle: null });
       const definition = registry.find(job.class);
-      const secrets = Secrets.of(definition, withEncryptedPaths(body.args, request.encryptedPaths));
+      const secrets = Secrets.of(definition, noteDecrypted(body.args, request.decrypted));
       // The worker redacts what the job reports, so it needs the secrets of the results that the job reads here.
       secrets.onReceived = (received) => parent.notify('secrets', id, received);
       const controller = new AbortController();

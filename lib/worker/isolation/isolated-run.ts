@@ -5,7 +5,7 @@ import {
   LeaseLostException,
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS, setDeadline } from '../../internal/deadline.js';
-import { encryptedPathsOf } from '../../jobs/index.js';
+import { decryptedIn } from '../../jobs/index.js';
 import { exactResultOf, type HeldDelivery, UnstorableResult } from '../../queue/index.js';
 import { describeJob, type WorkerLog } from '../report/log.js';
 import type { ChildPool } from './child-pool.js';
@@ -144,7 +144,7 @@ export class IsolatedRun {
       header,
       // The child stores nothing of this body, so it gets the decrypted arguments.
       body: args === body.args ? body : { ...body, args },
-      encryptedPaths: encryptedPathsOf(args),
+      decrypted: decryptedIn(args),
       leaseSeconds,
       maxAttempts,
       maxMemoryMb,

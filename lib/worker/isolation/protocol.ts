@@ -1,5 +1,6 @@
 // What a worker and its child say to each other.
 import type { JobBody, JobHeader, StoredResult, WireValue } from '../../contract/index.js';
+import type { Decrypted } from '../../jobs/index.js';
 import { packError, type Packed, unpack } from './transfer.js';
 
 /** Marks a process as a child, also for the application's preloads. Its value is the process id of the worker. */
@@ -14,7 +15,7 @@ export interface RunRequest {
   readonly header: JobHeader;
   /** Its arguments are decrypted. */
   readonly body: JobBody;
-  readonly encryptedPaths: readonly (readonly string[])[];
+  readonly decrypted: Decrypted;
   readonly leaseSeconds: number | null;
   readonly maxAttempts: number;
   readonly maxMemoryMb: number | undefined;
