@@ -1,14 +1,11 @@
 import * as v from 'valibot';
 import { type GroupName, JobDeclarationException } from '../contract/index.js';
-import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, must, parseOptions } from '../internal/options.js';
-import { orUndefined } from '../internal/or-undefined.js';
 import { type DeclarationMismatch, markParameter } from './arguments/arg.decorator.js';
 import { planArgument } from './arguments/argument-plan.js';
 import { isSchema, schemaCodec, type StandardSchema } from './arguments/custom-codecs.js';
-import { partsOfField } from './arguments/marked-values.js';
+import { assertDeclared } from './arguments/declared-fields.js';
 import { taggedCodec } from './arguments/tagged-codec.js';
-import { isPlainObject } from './arguments/wire-value.js';
 import { jobOptions } from './bullmq-advice.js';
 import { constructorShape } from './constructor/constructor-shape.js';
 import {
@@ -166,30 +163,6 @@ export function defineJob(name: string, options: object = {}): DefinedJobClass<u
     return define(subclass);
   });
   return base;
-}
-
-/** Only an object schema of Zod or Valibot lists its fields. Without one, a field that a job lacks may be optional. */
-function assertDeclared(job: string, fields: readonly string[], schema: StandardSchema | undefined): void {
-  // A recursive schema may refer to one that does not exist yet.
-  const entries: unknown = orUndefined(() => Object(schema).shape ?? Object(schema).entries);
-  if (!isPlainObject(entries) || keepsUnknownKeys(schema)) return;
-  const known = Object.keys(entries);
-  const unknown = fields.find(
-    (field) => ![field, partsOfField(field)[0]].some((key) => known.includes(key ?? '')),
-  );
-  if (unknown === undefined) return;
-  throw new JobDeclarationException(
-    `defineJob("${job}"): sensitive names "${unknown}", but the schema has no such field.${didYouMean(unknown, known)} Correct the ` +
-      'name, write a nested field as "card.number", or add the field to the schema.',
-  );
-}
-
-function keepsUnknownKeys(schema: unknown): boolean {
-  const { type, _def: zod } = Object(schema);
-  if (zod === undefined) return type === 'loose_object' || type === 'object_with_rest';
-  // Zod 3 names the type in `typeName`, and Zod 4 in `type`.
-  const { typeName, type: others = typeName ?? 'never' } = Object(zod.catchall?._def);
-  return zod.unknownKeys === 'passthrough' || !/never/i.test(others);
 }
 
 /** A worker calls the constructor with the stored data. */
