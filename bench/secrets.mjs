@@ -66,12 +66,13 @@ async function serve({ ours, name, isMarked }) {
     await job.result().catch((error) => (error.code === 'JOB_FAILED' ? undefined : Promise.reject(error)));
   };
   process.on('disconnect', () => process.exit());
-  process.on('message', async () => {
+  const requests = on(process, 'message');
+  process.send('ready');
+  for await (const _ of requests) {
     const cost = await costOf(run);
     await admin.failed.flush(options);
     process.send(cost);
-  });
-  process.send('ready');
+  }
 }
 
 async function costOf(run) {
