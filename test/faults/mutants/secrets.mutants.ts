@@ -38,14 +38,18 @@ export const secretMutants: SourceMutants = {
     alsoCaughtBy: { simulation: 'secret-stored' },
   },
   'a replay forgets the secrets that a step has received': {
-    patches: patch('features/steps/session', 'this.secrets.receive(quoted);', 'continue;'),
+    patches: patch('features/steps/handler-steps', 'step.value, this.#session.secrets);', 'step.value);'),
     caughtBy: byRoute('a flow through the step of a parked job'),
+  },
+  'a later delivery does not know the secrets in a cursor': {
+    patches: patch('features/steps/session', 'this.secrets.receive(quoted);', 'continue;'),
+    caughtBy: byRoute('a flow through the cursor of a step'),
   },
   'an argument that arrived encrypted is not among the secrets': {
     patches: patch(
       'jobs/arguments/marked-values',
-      '(Reflect.get(args, ENCRYPTED_PATHS) as readonly Path[] | undefined) ?? []',
-      '[]',
+      '(Reflect.get(args, DECRYPTED) as Decrypted | undefined) ?? NOTHING',
+      'NOTHING',
     ),
     caughtBy: byRoute('a job on its own', 'does not mark'),
     alsoCaughtBy: { simulation: 'secret-logged' },
