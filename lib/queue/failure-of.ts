@@ -8,7 +8,7 @@ import {
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { CAUSE } from '../internal/format.js';
 import { orUndefined } from '../internal/or-undefined.js';
-import { type Redact, type Secrets, UNREDACTED } from '../jobs/index.js';
+import type { Redact, Secrets } from '../jobs/index.js';
 
 /** The limits of a stored error, in characters. */
 const MAX_NAME_LENGTH = 256;
@@ -24,7 +24,7 @@ const MAX_BIGINT_BITS = 16_384;
  * Returns the stored form of an error: text that any database accepts, cut to a bounded length, with `[redacted]` in
  * place of each secret. Never throws.
  */
-export function failureOf(error: unknown, cause: FailureCause, redact = UNREDACTED): Failure {
+export function failureOf(error: unknown, cause: FailureCause, redact: Redact = (text) => text): Failure {
   const clean = (text: string, maxLength: number): string => cleanText(text, maxLength, redact);
   try {
     const message = messageOfThrown(error, (text) => clean(text, MAX_MESSAGE_LENGTH));

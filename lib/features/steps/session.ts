@@ -333,15 +333,16 @@ export class Session {
     return this.#clock.now + Math.ceil((this.delivery.job.body.steps?.deadlineSeconds ?? 0) * 1_000);
   }
 
-  /** Keeps the value of a sensitive step out of whatever the job shows. Of a child's result, that is the redacted part. */
+  /** Keeps the value of a sensitive step out of whatever the job shows. */
   #hide(stored: StoredStep): void {
     const step = tryDecrypt(() => decryptStep(this.keyring, stored));
     // The handler will not run, so nothing can reveal the value.
     if (isDecryptionError(step)) return;
     const { type, value } = step;
+    // Only the redacted part of a child's result is secret, and the job receives that with the value.
+    if (type === 'job' && value?.result !== undefined) return;
     const exact = valueOf(this.delivery.job.class, value);
-    if (type === 'job' && value?.result !== undefined) this.secrets.receiveResult(exact, value.result);
-    else this.secrets.add(type === 'signal' ? (exact as ReceivedSignal | null)?.data : exact);
+    this.secrets.add(type === 'signal' ? (exact as ReceivedSignal | null)?.data : exact);
   }
 
   #lose(): Interruption {

@@ -134,7 +134,7 @@ export class Secrets {
 
   #indexOf(read: (job: JobArguments, add: (secret: Secret) => void) => void): SecretIndex {
     const index = new SecretIndex();
-    for (const job of this.#jobs) read(job, (text) => index.add(text));
+    for (const job of this.#jobs) read(job, (secret) => index.add(secret));
     return index;
   }
 }

@@ -33,7 +33,7 @@ export const secretMutants: SourceMutants = {
     alsoCaughtBy: { simulation: 'secret-stored' },
   },
   'a parent does not get the secrets in the result of its child': {
-    patches: patch('features/steps/session', 'this.secrets.receiveResult(exact, value.result);', 'return;'),
+    patches: patch('features/steps/handler-steps', 'shown: undefined, ...hidden,', 'shown: undefined,'),
     caughtBy: byRoute('the result of a grandchild'),
     alsoCaughtBy: { simulation: 'secret-stored' },
   },
