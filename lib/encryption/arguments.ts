@@ -34,9 +34,12 @@ type Entry = {
   readonly texts?: readonly Ciphertext[];
 };
 
+type TextEncoding = 'utf8' | 'base64';
+
 interface Extras {
-  /** Where the `texts` belong. */
+  /** Where the `texts` belong, and how their bytes become strings. */
   readonly textPaths?: readonly Path[];
+  readonly encodings?: readonly TextEncoding[];
   readonly parts?: readonly string[];
 }
 
@@ -50,6 +53,7 @@ export interface CopiedSecrets {
 
 /** No job in the state store has a string this long, so only a message can require `LONG_TEXTS_FEATURE`. */
 const LONG_TEXT = 256 * 1_024;
+const BASE64_START = /^[A-Za-z\d+/]{256}/;
 
 /** A job with steps always gets the entry, so that no worker without a key stores the values of its steps. */
 export function encryptArguments(
@@ -65,7 +69,9 @@ export function encryptArguments(
     .filter(({ value }) => typeof value === 'string' && value.length >= LONG_TEXT);
   const textPaths = long.map(({ path }) => path);
   const withoutTexts = withPlaceholders(args, textPaths);
-  const extras: Extras[] = textPaths.length + parts.length === 0 ? [] : [{ textPaths, parts }];
+  const texts = long.map(({ value }) => bytesOf(value as string));
+  const encodings = texts.map(({ encoding }) => encoding);
+  const extras: Extras[] = texts.length + parts.length === 0 ? [] : [{ textPaths, encodings, parts }];
   const entry: Entry = {
     paths,
     values: keyring.encrypt(purposeOf(paths), [
@@ -73,10 +79,17 @@ export function encryptArguments(
       ...extras,
     ]) as Ciphertext,
     ...(long.length > 0 && {
-      texts: long.map(({ path, value }) => keyring.encryptText(purposeOfText(path), value as string)),
+      texts: texts.map(({ bytes }, index) => keyring.encryptBytes(purposeOfText(index), bytes)),
     }),
   };
   return withPlaceholders({ ...args, [ENCRYPTED_ARGUMENT]: entry }, paths);
+}
+
+/** A file is usually stored in base64, which would grow by another third. */
+function bytesOf(text: string): { bytes: Buffer; encoding: TextEncoding } {
+  const decoded = BASE64_START.test(text) ? Buffer.from(text, 'base64') : null;
+  if (decoded?.toString('base64') === text) return { bytes: decoded, encoding: 'base64' };
+  return { bytes: Buffer.from(text), encoding: 'utf8' };
 }
 
 function withPlaceholders(args: WireObject, paths: readonly Path[]): WireObject {
@@ -157,10 +170,10 @@ function decryptArguments(keyring: Keyring, stored: WireObject): WireObject {
   if (typeof values !== 'string') throw decryptionFailed();
   // The paths need no check, because they are part of the associated data.
   const plain = keyring.decrypt<WireValue[]>(purposeOf(paths), values);
-  const { textPaths = [], parts = [] } = (plain[paths.length] ?? {}) as Extras;
+  const { textPaths = [], encodings = [], parts = [] } = (plain[paths.length] ?? {}) as Extras;
   const withoutTexts = withValues(args, paths, (_, index) => plain[index] as WireValue);
-  const opened = withValues(withoutTexts, textPaths, (path, index) =>
-    keyring.decryptText(purposeOfText(path), String(texts?.[index])),
+  const opened = withValues(withoutTexts, textPaths, (_, index) =>
+    keyring.decryptBytes(purposeOfText(index), String(texts?.[index])).toString(encodings[index]),
   );
   return noteDecrypted(opened, { paths, parts });
 }
@@ -169,6 +182,6 @@ function purposeOf(paths: readonly Path[]): string {
   return `arguments ${JSON.stringify(paths)}`;
 }
 
-function purposeOfText(path: Path): string {
-  return `text ${JSON.stringify(path)}`;
+function purposeOfText(index: number): string {
+  return `text ${index} of the arguments`;
 }

@@ -1,10 +1,12 @@
-// A ciphertext is `<key id>:<nonce and tag>:<encrypted text>`, the last two in base64. Its purpose is the associated data, so a value
+// A ciphertext is `<key id>:<nonce and tag>:<encrypted bytes>`, the last two in base64. Its purpose is the associated data, so a value
 // cannot be decrypted as another one. Purposes are part of the stored format, and must never change.
 import {
+  type CipherGCM,
   createCipheriv,
   createDecipheriv,
   createHmac,
   createSecretKey,
+  type DecipherGCM,
   type KeyObject,
   randomBytes,
 } from 'node:crypto';
@@ -13,6 +15,7 @@ import { DecryptionFailedException, MissingEncryptionKeyException } from '../con
 const ALGORITHM = 'aes-256-gcm';
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
+const PIECE_BYTES = 64 * 1_024;
 const CIPHER_OPTIONS = { authTagLength: TAG_BYTES };
 /** The key's id, and then exactly the 28 bytes of a nonce and a whole tag. */
 const START = /^([\da-f]{8}):([A-Za-z\d+/]{38}==):/;
@@ -69,18 +72,16 @@ export class Keyring {
   /** Returns the value itself if no key encrypts, or if it is already encrypted. */
   encrypt<Value extends object>(purpose: string, value: Value | Ciphertext): Value | Ciphertext {
     if (!this.encrypts || typeof value === 'string') return value;
-    return this.encryptText(purpose, JSON.stringify(value));
+    return this.encryptBytes(purpose, Buffer.from(JSON.stringify(value)));
   }
 
-  /** Call it only if `encrypts` is true. The text must be well formed. */
-  encryptText(purpose: string, text: string): Ciphertext {
+  /** Overwrites `data`. Call it only if `encrypts` is true. */
+  encryptBytes(purpose: string, data: Buffer): Ciphertext {
     const [id, key] = this.#encrypting as readonly [string, KeyObject];
     // A nonce that is used twice breaks the cipher, and a copy of this process would share any bytes that were fetched ahead.
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(ALGORITHM, key, nonce, CIPHER_OPTIONS).setAAD(Buffer.from(purpose));
-    const data = cipher.update(text, 'utf8');
-    // It returns no further bytes, and computes the tag.
-    cipher.final();
+    applyInPlace(cipher, data);
     return `${id}:${Buffer.concat([nonce, cipher.getAuthTag()]).toString('base64')}:${data.toString('base64')}`;
   }
 
@@ -90,11 +91,13 @@ export class Keyring {
    * @throws MissingEncryptionKeyException or DecryptionFailedException
    */
   decrypt<Value extends object>(purpose: string, stored: Value | Ciphertext): Value {
-    return typeof stored === 'string' ? (JSON.parse(this.decryptText(purpose, stored)) as Value) : stored;
+    return typeof stored === 'string'
+      ? (JSON.parse(this.decryptBytes(purpose, stored).toString()) as Value)
+      : stored;
   }
 
   /** @throws MissingEncryptionKeyException or DecryptionFailedException */
-  decryptText(purpose: string, stored: Ciphertext): string {
+  decryptBytes(purpose: string, stored: Ciphertext): Buffer {
     const [start, id = '', nonceAndTag = ''] = START.exec(stored) ?? [];
     if (start === undefined) throw decryptionFailed();
     const key = this.#keys.get(id);
@@ -103,14 +106,21 @@ export class Keyring {
       HEAD.write(nonceAndTag, 'base64');
       const decipher = createDecipheriv(ALGORITHM, key, HEAD_NONCE, CIPHER_OPTIONS);
       decipher.setAAD(Buffer.from(purpose)).setAuthTag(HEAD_TAG);
-      const plain = decipher.update(Buffer.from(stored.slice(start.length), 'base64'));
-      // It returns no further bytes, and throws unless the tag matches.
-      decipher.final();
-      return plain.toString();
+      const data = Buffer.from(stored.slice(start.length), 'base64');
+      applyInPlace(decipher, data);
+      return data;
     } catch {
       throw decryptionFailed();
     }
   }
+}
+
+/** One call for a large buffer would allocate two more of its size. */
+function applyInPlace(cipher: CipherGCM | DecipherGCM, data: Buffer): void {
+  for (let at = 0; at < data.length; at += PIECE_BYTES)
+    cipher.update(data.subarray(at, at + PIECE_BYTES)).copy(data, at);
+  // It returns no further bytes. It computes the tag, or throws unless the tag matches.
+  cipher.final();
 }
 
 export const NO_KEYS = new Keyring();

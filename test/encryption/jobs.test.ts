@@ -73,6 +73,7 @@ describe('with a key', () => {
     ['a field named __proto__', new Fields(JSON.parse(`{ "__proto__": "${SECRET}", "to": "lovelace" }`))],
     ['data that lacks the expected fields', new Fields([SECRET])],
     ['all data', new Whole({ nested: [SECRET] })],
+    ['a long string that only begins like base64', new Whole(`${'ab'.repeat(150_000)}\n${SECRET}`)],
     ['a long list', new Fields({ token: Array(30_000).fill(SECRET), to: 'lovelace' })],
     [
       'long strings',

@@ -202,11 +202,8 @@ export class Claim implements RecordWatcher<StatusView> {
   /** The next poll or the end of the run stores the line. */
   log(line: string, dropped: number): void {
     if (this.#hasEnded) return;
-    (this.#log ??= new LogTail(this.#taken?.log)).add(
-      this.#delivery.job.attempts,
-      this.#delivery.secrets.forStorage(line),
-      dropped,
-    );
+    const { job, secrets } = this.#delivery;
+    (this.#log ??= new LogTail(secrets.forStorage, this.#taken?.log)).add(job.attempts, line, dropped);
     this.#isProgressStored = false;
   }
 

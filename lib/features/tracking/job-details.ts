@@ -1,11 +1,13 @@
 import * as v from 'valibot';
 import { ENCRYPTED, type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
 import { isLocked, type Keyring, openArguments } from '../../encryption/index.js';
-import { type JobDefinition, mayHaveSecrets, Secrets } from '../../jobs/index.js';
+import { type JobDefinition, mayHaveSecrets, type Redact, Secrets } from '../../jobs/index.js';
 import { displayed, MAX_LOG_LINES, storable } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import { type JobRecord, type JobStatus, statusOf, type StatusView, type StoredLog } from './job-record.js';
 import { type JobStartHistory, startHistoryOf } from './job-starts.js';
+
+type LogLine = StoredLog['lines'][number];
 
 const MAX_LINE_LENGTH = 1_000;
 const MAX_LOG_LENGTH = 16_384;
@@ -121,27 +123,43 @@ export function withoutSecrets(
 
 /** The log of a running job. It continues that of the earlier attempts. */
 export class LogTail {
-  readonly #lines: StoredLog['lines'][number][];
+  readonly #lines: LogLine[];
+  /** A job may log far more lines than are kept, so they are redacted only when they are stored. */
+  readonly #unredacted: LogLine[] = [];
+  readonly #redact: Redact;
   #dropped: number;
   #length: number;
 
-  constructor({ lines, dropped }: StoredLog = { lines: [], dropped: 0 }) {
+  constructor(redact: Redact, { lines, dropped }: StoredLog = { lines: [], dropped: 0 }) {
+    this.#redact = redact;
     this.#lines = [...lines];
     this.#dropped = dropped;
     this.#length = lines.reduce((sum, line) => sum + line[2].length, 0);
   }
 
   /** `dropped` counts the lines before this one that were never added. */
-  add(attempt: number, redacted: string, dropped: number): void {
+  add(attempt: number, text: string, dropped: number): void {
     this.#dropped += dropped;
-    const text = storable(redacted, MAX_LINE_LENGTH);
-    this.#lines.push([Date.now(), attempt, text]);
-    this.#length += text.length;
-    for (; this.#lines.length > MAX_LOG_LINES || this.#length > MAX_LOG_LENGTH; this.#dropped += 1)
-      this.#length -= this.#lines.shift()?.[2].length ?? 0;
+    if (this.#unredacted.push([Date.now(), attempt, text]) > MAX_LOG_LINES) {
+      this.#unredacted.shift();
+      this.#dropped += 1;
+    }
+    // It can be shortened only after its redaction.
+    if (text.length > MAX_LINE_LENGTH) this.#redactLines();
   }
 
   stored(): StoredLog {
+    this.#redactLines();
     return { lines: [...this.#lines], dropped: this.#dropped };
+  }
+
+  #redactLines(): void {
+    for (const [at, attempt, line] of this.#unredacted.splice(0)) {
+      const text = storable(this.#redact(line), MAX_LINE_LENGTH);
+      this.#lines.push([at, attempt, text]);
+      this.#length += text.length;
+    }
+    for (; this.#lines.length > MAX_LOG_LINES || this.#length > MAX_LOG_LENGTH; this.#dropped += 1)
+      this.#length -= this.#lines.shift()?.[2].length ?? 0;
   }
 }
