@@ -39,6 +39,11 @@ export function markedValues(plans: readonly Marks[], args: WireObject, above: P
 export function markedFields(value: WireValue, fields: readonly string[], path: Path = []): MarkedValue[] {
   if (!isWireObject(value) || fields.includes('')) return [{ path, value }];
   const keys = Object.keys(value);
+  // This is the usual case, and each push asks twice.
+  if (fields.every((field) => Object.hasOwn(value, field)) && !keys.some((key) => TAG.test(key)))
+    return keys
+      .filter((key) => fields.includes(key))
+      .map((key) => ({ path: [...path, key], value: value[key] as WireValue }));
   /** What is sensitive under each key. An empty name stands for all of it. */
   const below = new Map<string, string[]>();
   const lost: string[] = [];
