@@ -275,7 +275,7 @@ export const STORY_BREAKS = [
   ),
   encryptedBy060('other stored names', [/\.storedName(?= \?\? )/g, '$&?.toUpperCase()'], 'schedules', VIEWS),
   encryptedBy060('another cipher', [/aes-256-gcm/g, 'chacha20-poly1305'], 'secretResults', VIEWS),
-  encryptedBy060('other ids of keys', relabelled('key id'), 'secretResults', VIEWS),
+  encryptedBy060('other ids of keys', relabelled('kinetis-queue key id'), 'secretResults', VIEWS),
   encryptedBy060('lost encrypted arguments', relabelled('#encrypted'), 'secretResults', VIEWS),
   encryptedBy060(
     'unreadable encrypted arguments',
