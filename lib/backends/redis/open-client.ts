@@ -5,7 +5,7 @@ import { backoffMs } from '../../internal/time.js';
 import { importDriver } from '../import-driver.js';
 import { connectNow, type Credentials, renewLogins } from './credentials.js';
 import { isFromReplica, replyCodeOf } from './server-errors.js';
-import type { IoRedis, Sockets } from './sockets.js';
+import { type IoRedis, PLAIN_LOGIN, type Sockets } from './sockets.js';
 import type { RedisSource } from './source.js';
 
 export type RedisClient = Redis | Cluster;
@@ -61,8 +61,7 @@ const OVERRIDES = {
   enableAutoPipelining: false,
   readOnly: false,
   keyPrefix: '',
-  // CLIENT SETINFO would need another permission.
-  disableClientInfo: true,
+  ...PLAIN_LOGIN,
   replyMapping: 'legacy',
   stringNumbers: false,
 } as const satisfies ClientOptions;
@@ -103,15 +102,25 @@ function queueClient(ioredis: IoRedis, source: RedisSource, sockets: Sockets): R
 
 /** Returns a client with the application's own settings, which connects at once. */
 export function plainClient(ioredis: IoRedis, source: RedisSource): RedisClient {
-  return connectNow(withCredentials(lazyClient(ioredis, source), source.credentials));
+  return connectNow(withCredentials(withPlainSentinels(lazyClient(ioredis, source)), source.credentials));
+}
+
+/** ioredis has no option for the connections to the sentinels themselves. */
+function withPlainSentinels(client: RedisClient): RedisClient {
+  const connector = Object(Reflect.get(client, 'connector'));
+  const connect = connector.connectToSentinel?.bind(connector);
+  if (connect !== undefined)
+    connector.connectToSentinel = (endpoint: unknown, options?: object) =>
+      connect(endpoint, { ...options, ...PLAIN_LOGIN });
+  return client;
 }
 
 function lazyClient(ioredis: IoRedis, source: RedisSource): RedisClient {
-  const lazy = { lazyConnect: true };
+  const lazy = { ...PLAIN_LOGIN, lazyConnect: true };
   const lazyCluster = (options: ClusterOptions) => ({
     ...options,
-    ...lazy,
-    redisOptions: withAnyFamily(options.redisOptions),
+    lazyConnect: true,
+    redisOptions: { ...withAnyFamily(options.redisOptions), ...PLAIN_LOGIN },
   });
   if (source.kind === 'cluster') return new ioredis.Cluster([...source.nodes], lazyCluster(source.options));
   if (source.kind !== 'client') return serverClient(ioredis, source, lazy);

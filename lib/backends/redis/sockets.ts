@@ -13,6 +13,12 @@ export type IoRedis = Pick<
   'Redis' | 'Cluster' | 'Command' | 'AbstractConnector' | 'SentinelConnector'
 >;
 
+/**
+ * Leaves CLIENT SETINFO and CLIENT MAINT_NOTIFICATIONS out of a login, because the documented ACL forbids both. After a
+ * maintenance notification, ioredis 6.2 would also move to a socket that `Sockets` does not watch.
+ */
+export const PLAIN_LOGIN = { disableClientInfo: true, maintNotifications: 'disabled' } as const;
+
 /** The value of ioredis' option `Connector`, which opens the sockets of a client. */
 type ConnectorClass = new (options: unknown) => Connector;
 
@@ -135,7 +141,7 @@ export class Sockets {
   /** ioredis has no option for the connections to the sentinels themselves. */
   #sentinelConnector(ioredis: IoRedis): ConnectorClass {
     const Base = ioredis.SentinelConnector as unknown as new (options: unknown) => SentinelConnector;
-    const own = { Connector: this.#watching(directConnector(ioredis)) };
+    const own = { ...PLAIN_LOGIN, Connector: this.#watching(directConnector(ioredis)) };
     const watchLogin = (client: Redis): Redis => this.watchLogin(client);
     return class extends Base {
       override async connect(emit: (type: string, error: Error) => void): Promise<Socket> {

@@ -1,4 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { Redis } from 'ioredis';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { Queue } from '../../../lib/bullmq.js';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';
 import {
@@ -9,6 +11,7 @@ import {
   privateRedis,
   privateCluster,
 } from '../../support/redis/queue.js';
+import { startSentinel } from '../../support/redis/sentinel.js';
 import { documentedPermissions } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
@@ -51,6 +54,36 @@ describe.runIf(isTested('redis'))('a user with the permissions that docs/backend
     await expect(elsewhere.reserve(['mail'], 1)).rejects.toThrow('NOPERM');
     const log = (await client.acl('LOG')) as unknown[];
     expect(log.map(String).filter((entry) => !entry.includes('elsewhere'))).toEqual([]);
+  });
+
+  it.for(['options', 'client', 'sentinels'])('is denied nothing at a login with %s', async (way) => {
+    const server = await privateRedis();
+    const admin = clientOf(server);
+    const { rules, forState } = documentedPermissions();
+    await admin.acl('SETUSER', 'queue', ...rules, ...forState);
+    const sentinel = way === 'sentinels' ? await startSentinel(server.port) : undefined;
+    const options = {
+      ...(sentinel?.options ?? { port: server.port }),
+      username: 'queue',
+      password: 'hunter2',
+    };
+    const client = way === 'client' ? new Redis({ ...options, lazyConnect: true }) : undefined;
+    // A server that does not know a subcommand rejects it without an entry in the log of the ACL.
+    const rejections = async () => [
+      /errorstat_ERR:.*/.exec(await admin.info('errorstats'))?.[0],
+      /total_error_replies:.*/.exec((await sentinel?.admin.info('stats')) ?? '')?.[0],
+    ];
+    const before = await rejections();
+    const backend = await openRedis(client ? { client } : { options });
+    await backend.connect();
+    await backend.waitForWork(['mail'], { timeoutMs: 1, limit: 1, signal: AbortSignal.timeout(1) });
+    await waitFor('the subscriber', async () => (await admin.pubsub('CHANNELS', 'kinetis*')).length > 0);
+    const queue = new Queue('mail', { connection: client ?? options });
+    onTestFinished(() => queue.close());
+    await queue.getJobCounts();
+    await (await queue.client).ping();
+    expect(await admin.acl('LOG')).toEqual([]);
+    expect(await rejections()).toEqual(before);
   });
 
   it('gets an error for a wrong password that does not show it', async () => {
