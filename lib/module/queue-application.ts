@@ -59,6 +59,7 @@ import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
 import { hasTestingLogger, NestWorkerLogger } from './worker/default-logger.js';
 import { createChildPool } from './worker/isolation.js';
+import { isUnderPm2, onShutdownMessage } from './worker/pm2.js';
 import { isWorkerProcess, ShutdownProgress } from './worker/shutdown-order.js';
 
 /** In this time a worker has started, and a test or script that only boots has ended without touching the database. */
@@ -103,6 +104,7 @@ export class QueueApplication
   #jobs: ApplicationJobs | null = null;
   #tableCheck: NodeJS.Timeout | undefined;
   #hookCheck: NodeJS.Timeout | undefined;
+  #stopReceiving: (() => void) | undefined;
   #expectsStart = false;
   #closing: Promise<void> | undefined;
 
@@ -149,12 +151,15 @@ export class QueueApplication
 
   onWorkerStarted(): void {
     this.#hookCheck ??= setTimeout(() => this.#warnOfMissingShutdownHooks(), HOOK_CHECK_DELAY_MS).unref();
+    // Nest's shutdown hooks ignore this message, so PM2 would kill the process in the middle of a job.
+    if (isUnderPm2()) this.#stopReceiving ??= onShutdownMessage(() => void this.workers.stop());
   }
 
   /** Next, Nest waits for the requests in flight. They may still push, but must not wait for a job that may never run. */
   beforeApplicationShutdown(): void {
     clearTimeout(this.#tableCheck);
     clearTimeout(this.#hookCheck);
+    this.#stopReceiving?.();
     for (const connection of this.connections.all()) connection.rejectWaits();
   }
 

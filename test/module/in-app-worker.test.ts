@@ -8,7 +8,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import {
   type BackendFactory,
   type InAppWorkerOptions,
@@ -23,6 +23,7 @@ import { Queue } from '../../lib/api/index.js';
 import { QueueApplication } from '../../lib/module/queue-application.js';
 import { eventually } from '../support/eventually.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
+import { sendFromParent } from './support/run.js';
 import { mentions } from '../support/mentions.js';
 
 /** A database as an imported module has it. */
@@ -75,6 +76,23 @@ describe('the worker inside the application', () => {
     await journal.has(2);
     expect(journal.lines).toEqual(['bootstrapped', 'job']);
     await app.close();
+  });
+
+  test("finishes its jobs and starts no other after PM2's shutdown message", async () => {
+    vi.stubEnv('pm_id', '0');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const listeners = process.listenerCount('message');
+    const app = await application({ queues: ['slow'], concurrency: 1 });
+    const [journal, queue] = [app.get(Journal), app.get(Queue)];
+    await queue.pushMany([new Slow('first'), new Slow('second')]);
+    await journal.has(2);
+    const [worker] = app.get(QueueApplication).workers.all();
+    sendFromParent('shutdown');
+    app.get(Gate).open();
+    expect(await worker?.ended).toMatchObject({ exitCode: 0 });
+    expect(journal.lines).toEqual(['bootstrapped', 'first began', 'first ended']);
+    await app.close();
+    expect(process.listenerCount('message')).toBe(listeners);
   });
 
   test('watches the queues that its options name', async () => {

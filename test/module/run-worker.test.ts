@@ -23,7 +23,7 @@ import { eventually, waitFor } from '../support/eventually.js';
 import { withTimersStopped } from '../support/time.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
 import { LogLines } from '../support/log-lines.js';
-import { type Run, start } from './support/run.js';
+import { type Run, sendFromParent, start } from './support/run.js';
 import { mentions } from '../support/mentions.js';
 
 @Injectable()
@@ -260,6 +260,24 @@ describe('signals', () => {
       expect(listeners()).toBe(before);
     },
   );
+
+  test("PM2's shutdown message drains the worker, and an application may turn it into a signal", async () => {
+    const run = start(application(), []);
+    const app = await run.app;
+    const [journal, gate] = [app.get(Journal, { strict: false }), app.get(Gate, { strict: false })];
+    await app.get(Queue).push(new Slow('slow'));
+    await journal.has(1);
+    sendFromParent('reload');
+    expect(run.log.event('worker.stopping')).toEqual([]);
+    sendFromParent('shutdown');
+    expect(run.log.event('worker.draining')).toHaveLength(1);
+    process.emit('SIGINT', 'SIGINT');
+    sendFromParent('shutdown');
+    await app.get(Queue).push(new Mail('pushed while draining'));
+    gate.open();
+    expect(await run.ended).toBe(0);
+    expect(journal.lines).toEqual(['slow began', 'slow ended', 'database closed']);
+  });
 
   test('a second signal aborts the job, gives it back and exits with 1', async () => {
     const run = start(application(), []);

@@ -19,7 +19,7 @@ async function pm2(app: App, ...args: string[]) {
   expect(await startPm2(app, 'pm2', args).exitCode).toBe(0);
 }
 
-function startUnderPm2(app: App, mode: string) {
+function startUnderPm2(app: App, mode: string, options = {}) {
   const worker = {
     ...documented.apps[0],
     instances: 1,
@@ -29,6 +29,7 @@ function startUnderPm2(app: App, mode: string) {
     out_file: 'out.log',
     error_file: 'error.log',
     merge_logs: true,
+    ...options,
   };
   app.write('apps.json', JSON.stringify({ apps: [worker] }));
   return pm2(app, 'start', 'apps.json');
@@ -107,6 +108,23 @@ test.for([
   await pm2(app, 'start', 'worker');
   await expectSuccessInFirstAttempt(app, ids, 2);
 });
+
+test.for(['cluster', 'fork'])(
+  'pm2 stop with shutdown_with_message in %s mode lets the running jobs finish',
+  async (mode, { app }) => {
+    await startUnderPm2(app, mode, { shutdown_with_message: true });
+    const ids = await Promise.all([Plain, Isolated].map((Job) => app.push(Job, 'print', { half: '-' })));
+    await app.waitForNotes('half-printed', 2);
+
+    const stopping = pm2(app, 'stop', 'worker');
+    await expect.poll(() => app.read('out.log'), { timeout: 20_000 }).toContain('worker.draining');
+    app.proceed();
+    await stopping;
+
+    expect(app.notes('worker-exited')).toMatchObject([{ code: 0 }]);
+    await expectSuccessInFirstAttempt(app, ids, 1);
+  },
+);
 
 test.for([
   { mode: 'cluster', program: 'ffmpeg' },

@@ -16,6 +16,20 @@ export function mainScript(): { readonly path: string | undefined; readonly args
   return { path: script, args: args.slice(Math.max(first, 0)) };
 }
 
+/** PM2 sets this variable whatever the interpreter is. */
+export function isUnderPm2(): boolean {
+  return process.env['pm_id'] !== undefined;
+}
+
+/** With `shutdown_with_message`, PM2 sends a message instead of a signal. Returns a function that stops the listening. */
+export function onShutdownMessage(listener: () => void): () => void {
+  const onMessage = (message: unknown): void => {
+    if (message === 'shutdown') listener();
+  };
+  process.on('message', onMessage);
+  return () => void process.off('message', onMessage);
+}
+
 /** How long PM2 waits for a stopping process before it kills it. It is Infinity without PM2. */
 export function killTimeoutSeconds(): number {
   if (!PM2_WRAPPER.test(process.argv[1] ?? '')) return Infinity;

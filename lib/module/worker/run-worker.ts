@@ -48,7 +48,7 @@ import {
 } from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
 import { StoppedSchedulesModule } from './nest-schedules.js';
-import { killTimeoutSeconds, mainScript } from './pm2.js';
+import { killTimeoutSeconds, mainScript, onShutdownMessage } from './pm2.js';
 import { onFatalRejection } from './rejections.js';
 import { runChild } from './run-child.js';
 import type { ApplicationModule, ShutdownProgress } from './shutdown-order.js';
@@ -65,7 +65,7 @@ import type { WorkerGroup } from './worker-group.js';
 
 /**
  * Runs a worker process for an application: `await runWorker(AppModule)`. It reads flags and environment variables, runs
- * jobs until SIGTERM, SIGINT or a limit, closes the application and exits. The worker runs the same file again for
+ * jobs until SIGTERM, SIGINT, PM2's shutdown message or a limit, closes the application and exits. The worker runs the same file again for
  * each process of its isolated jobs, and there this function runs only those.
  *
  * The exit code is 0 after a stop or a limit, 1 after a forced stop, an unhandled rejection or an unknown error, 64 for
@@ -134,8 +134,10 @@ const FORCED_END_MS = 3_500;
 const FORCED_CLOSE_MS = 1_000;
 /** How long the last spans, metrics and lines of the log may take to leave the process. */
 const FLUSH_MS = 3_000;
-/** A forced stop and the close of the application follow the shutdown timeout. */
-const SHUTDOWN_MARGIN_SECONDS = 10;
+/** A forced stop and the close of the application may take this long after the shutdown timeout. */
+const CLOSE_MARGIN_SECONDS = 8;
+/** How much longer than the shutdown timeout a process manager should wait. */
+const KILL_MARGIN_SECONDS = CLOSE_MARGIN_SECONDS + 2;
 
 /** One run of `runWorker()`, from creating the application to closing it. */
 class WorkerProcess {
@@ -143,14 +145,18 @@ class WorkerProcess {
   readonly #options: RunWorkerOptions;
   readonly #given: GivenWorkerOptions;
   readonly #log: WorkerLog;
+  readonly #shutdownTimeoutSeconds: number;
   #worker: WorkerGroup | null = null;
   /** When a worker of the flags stops fetching, they all do, so the process restarts instead of serving only some queues. */
   readonly #stopping = new AbortController();
   #shutdown: ShutdownProgress | null = null;
   #stopped = false;
+  /** The next signal forces the stop. That is not so after PM2's message, which an application may turn into a signal. */
+  #wasSignalled = false;
   #forced = false;
-  /** Set after an unhandled rejection. */
-  #rejectionDeadline: NodeJS.Timeout | null = null;
+  #hadRejection = false;
+  #isClosing = false;
+  #deadline: NodeJS.Timeout | undefined;
   readonly #earlyExit = Promise.withResolvers<number>();
 
   constructor(
@@ -163,22 +169,23 @@ class WorkerProcess {
     this.#options = options;
     this.#given = given;
     this.#log = log;
+    this.#shutdownTimeoutSeconds = withDefaults(WORKER_OPTIONS, given).shutdownTimeoutSeconds;
   }
 
   async run(): Promise<number> {
     // Without its own listener, a process that is PID 1 in a container ignores these signals.
-    const stopListening = onStopSignals((signal) =>
-      this.#stopped ? this.#force(signal) : this.#stop(signal),
-    );
+    const stopListening = onStopSignals((signal) => this.#onSignal(signal));
+    const stopReceiving = onShutdownMessage(() => this.#stop('shutdown'));
     const stopReporting = onFatalRejection((error, promise) => this.#onRejection(error, promise));
     process.on('exit', this.#onExit);
     try {
       const exitCode = await Promise.race([this.#serve(), this.#earlyExit.promise]);
-      return exitCode === 0 && this.#rejectionDeadline !== null ? 1 : exitCode;
+      return exitCode === 0 && this.#hadRejection ? 1 : exitCode;
     } finally {
       stopListening();
+      stopReceiving();
       stopReporting();
-      clearTimeout(this.#rejectionDeadline ?? undefined);
+      clearTimeout(this.#deadline);
       process.off('exit', this.#onExit);
     }
   }
@@ -256,7 +263,7 @@ class WorkerProcess {
       this.#worker = workers;
       const startedAt = performance.now();
       workers.start();
-      if (this.#stopped || this.#rejectionDeadline !== null) void workers.stop();
+      if (this.#stopped || this.#hadRejection) void workers.stop();
       const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
       return workers.failure?.exitCode ?? exitCode;
@@ -304,12 +311,12 @@ class WorkerProcess {
   }
 
   #warnOfEarlyKill(): void {
-    const { shutdownTimeoutSeconds } = withDefaults(WORKER_OPTIONS, this.#given);
+    const shutdownTimeoutSeconds = this.#shutdownTimeoutSeconds;
     if (killTimeoutSeconds() > shutdownTimeoutSeconds) return;
     this.#log.worker('warn', 'worker.killed-early', {
       reason:
         `PM2 waits ${killTimeoutSeconds()} s, and the worker's shutdown timeout is ${shutdownTimeoutSeconds} s. Set ` +
-        `PM2's kill_timeout to ${(shutdownTimeoutSeconds + SHUTDOWN_MARGIN_SECONDS) * 1_000}.`,
+        `PM2's kill_timeout to ${(shutdownTimeoutSeconds + KILL_MARGIN_SECONDS) * 1_000}.`,
     });
   }
 
@@ -330,6 +337,8 @@ class WorkerProcess {
 
   /** If the application's own shutdown hooks are already closing it, this only waits for them. */
   async #close(app: INestApplicationContext): Promise<void> {
+    this.#isClosing = true;
+    this.#startDeadline();
     // Hooks that got the same signal report the drain within one event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
     const closing = this.#shutdown?.hasDrained === true ? this.#shutdown.closed : app.close();
@@ -339,10 +348,40 @@ class WorkerProcess {
     await (this.#forced ? Promise.race([logged, sleep(FORCED_CLOSE_MS)]) : logged);
   }
 
-  #stop(signal: NodeJS.Signals): void {
+  #onSignal(signal: NodeJS.Signals): void {
+    if (this.#wasSignalled) return this.#force(signal);
+    this.#wasSignalled = true;
+    this.#stop(signal);
+  }
+
+  #stop(signal: string): void {
+    if (this.#stopped) return;
     this.#stopped = true;
     this.#log.worker('log', 'worker.stopping', { signal });
+    this.#startDeadline();
     void this.#worker?.stop();
+  }
+
+  /** The workers limit the time of their jobs. This limits the rest: a boot or a shutdown hook that never ends. */
+  #startDeadline(bootSeconds = this.#shutdownTimeoutSeconds): void {
+    const seconds = this.#isBooting ? bootSeconds : this.#shutdownTimeoutSeconds + CLOSE_MARGIN_SECONDS;
+    this.#deadline ??= setTimeout(() => this.#giveUp(seconds), Math.min(seconds * 1_000, LONGEST_TIMER_MS));
+  }
+
+  get #isBooting(): boolean {
+    return this.#worker === null && !this.#isClosing;
+  }
+
+  #giveUp(seconds: number): void {
+    const [event, phase, hooks] = this.#isBooting
+      ? (['worker.not-started', 'booting', 'factory, onModuleInit() or onApplicationBootstrap()'] as const)
+      : (['worker.close-failed', 'closing', 'shutdown hook'] as const);
+    this.#log.worker('error', event, {
+      exitCode: 1,
+      error: `The application is still ${phase} ${seconds} s after the stop began. Look for a ${hooks} that hangs.`,
+    });
+    this.#flushLogs();
+    this.#earlyExit.resolve(1);
   }
 
   /** Stops as a signal does. But a signal that follows is still the first, and does not force the stop. */
@@ -350,15 +389,10 @@ class WorkerProcess {
     const running = this.#worker?.all().flatMap(({ worker }) => worker.running) ?? [];
     this.#log.worker('error', 'worker.unhandled-rejection', rejectionFields(error, promise, running));
     this.#flushLogs();
+    this.#hadRejection = true;
+    // The error may have cut off something for which the boot waits.
+    this.#startDeadline(FORCED_END_MS / 1_000);
     void this.#worker?.stop();
-    // The error may have cut off something for which a hook waits, and no process manager is about to kill this process.
-    const { shutdownTimeoutSeconds } = withDefaults(WORKER_OPTIONS, this.#given);
-    const waitMs =
-      this.#worker === null ? FORCED_END_MS : (shutdownTimeoutSeconds + SHUTDOWN_MARGIN_SECONDS) * 1_000;
-    this.#rejectionDeadline ??= setTimeout(
-      () => this.#earlyExit.resolve(1),
-      Math.min(waitMs, LONGEST_TIMER_MS),
-    );
   }
 
   #force(signal: NodeJS.Signals): void {

@@ -103,7 +103,7 @@ const WORKER_MESSAGES = {
   'worker.exited': 'Other code has called process.exit() during the shutdown, so the running jobs stall',
   'worker.stopped': 'The worker stopped',
   'worker.not-started': 'The worker could not start',
-  'worker.close-failed': 'A shutdown hook threw',
+  'worker.close-failed': 'The application did not close cleanly',
   'worker.defect': 'An internal or configuration error is stopping the worker',
   'worker.observer-failed': 'A listener, a hook or a background task failed',
   'worker.observable-ignored': 'An Observable was ignored',

@@ -34,3 +34,12 @@ export function start(
   });
   return { ended, exits, log, app };
 }
+
+/** The test runner talks to this process in the same way, and its listeners must not get the message. */
+const RUNNER_LISTENERS = process.listeners('message');
+
+export function sendFromParent(message: string): void {
+  for (const listener of process.listeners('message')) {
+    if (!RUNNER_LISTENERS.includes(listener)) listener(message, undefined);
+  }
+}
