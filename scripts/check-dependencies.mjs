@@ -136,7 +136,10 @@ export async function checkDependencies({ isOffline = false } = {}) {
     );
   };
   const runtime = closureOf(packages, Object.keys(manifest.dependencies));
-  const peers = closureOf(packages, Object.keys(manifest.peerDependencies));
+  const peers = closureOf(
+    packages,
+    Object.keys({ ...manifest.peerDependencies, ...manifest.peerDependenciesMeta }),
+  );
   licences('licences of the run-time dependencies', runtime.places, {});
   licences('licences of the peers and their dependencies', peers.places);
   licences(

@@ -10,6 +10,7 @@ import {
   checkMissingDriver,
   checkOldBullBoard,
   checkStackTrace,
+  checkUnusedPeers,
   install,
   runApplication,
 } from './package/applications.mjs';
@@ -56,6 +57,9 @@ export function checkOlderApplications() {
     await checkApplications(check, tarball, folder, names);
     await check('an unsupported Bull Board is rejected on first use', () =>
       checkOldBullBoard(join(folder, 'nest10-typeorm')),
+    );
+    await check('an optional peer that the application lacks does not fail the install', () =>
+      checkUnusedPeers(tarball, join(folder, 'unused-peers')),
     );
     for (const setup of BULLMQ_SETUPS) await checkBullmqApplication(check, setup, tarball, folder);
     for (const setup of SWITCH_SETUPS) {

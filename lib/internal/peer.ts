@@ -5,8 +5,9 @@ import { fileURLToPath } from 'node:url';
 import { coerce, satisfies } from 'semver';
 
 /**
- * An optional peer dependency. Its range in package.json accepts any version, so that a package which the queue does not
- * use never blocks an install. The real range is checked here, on first use.
+ * An optional peer dependency. package.json lists it only in `peerDependenciesMeta`, which pnpm and Yarn read as "any version".
+ * With a range, npm would resolve the peers of a package that the application does not even have, and could fail on those.
+ * The real range is checked here, on first use.
  */
 export interface Peer {
   readonly name: string;

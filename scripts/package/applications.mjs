@@ -1,6 +1,6 @@
 // Installs the package in the applications of test/package, as a user would, and runs them.
 import { existsSync } from 'node:fs';
-import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mustRun, root, run } from '../run.mjs';
 import { withServers } from './servers.mjs';
@@ -91,6 +91,24 @@ export async function checkBareImport(cwd) {
     const { KinetisQueueModule } = await import('@kinetis/nestjs-queue');
     if (typeof KinetisQueueModule !== 'function') throw new Error('KinetisQueueModule is not exported.');`;
   await mustRun(process.execPath, ['--input-type=module', '-e', script], { cwd });
+}
+
+/** This version of npm, which came with Node 26, resolves the peers of an optional peer that is not installed. */
+const EAGER_NPM = 'npm@11.12.1';
+
+/** The application has no Terminus, whose own peers would conflict with its Fastify plugins. */
+export async function checkUnusedPeers(tarball, cwd) {
+  await mkdir(cwd);
+  await writeFile(join(cwd, 'package.json'), '{ "private": true }');
+  const own = [
+    '@nestjs/common@10',
+    '@nestjs/core@10',
+    '@nestjs/platform-fastify@10',
+    '@bull-board/fastify@5',
+  ];
+  const resolve = ['exec', '--yes', '--', EAGER_NPM, 'install', '--package-lock-only', '--ignore-scripts'];
+  for (const packages of [own, [tarball]])
+    await mustRun('npm', [...resolve, ...packages], { cwd, env: INSTALL_ENV });
 }
 
 /** Without source maps, each of the library's frames in a stack trace names a folder or a module of lib/. */

@@ -10,12 +10,8 @@ const options = { ecmaVersion: 'latest', sourceType: 'module' };
 /** Returns the required packages (dependencies and required peers), the optional peers, and the exported subpaths. */
 async function packages() {
   const manifest = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
-  const peers = Object.keys(manifest.peerDependencies);
-  const optional = peers.filter((name) => manifest.peerDependenciesMeta?.[name]?.optional === true);
-  const required = [
-    ...Object.keys(manifest.dependencies),
-    ...peers.filter((name) => !optional.includes(name)),
-  ];
+  const optional = Object.keys(manifest.peerDependenciesMeta);
+  const required = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
   const subpaths = Object.keys(manifest.exports).filter((name) => name !== '.' && !name.endsWith('.json'));
   return { required, optional, subpaths: subpaths.map((name) => name.slice(2)) };
 }
