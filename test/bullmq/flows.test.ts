@@ -118,3 +118,20 @@ test('a lookup releases a parent that a worker of version 0.3.0 has skipped', as
   await records.parts(placeOf(job.id).id, 'states').update('0', () => `9:${MEMBER.failed}${MEMBER.skipped}`);
   expect(await job.getState()).toBe('waiting');
 });
+
+test('a jobId with colons is added, found, deduplicated and run, also in a flow', async () => {
+  const { queue, flows, work } = open();
+  await queue.add('a', {}, { jobId: 'user:1' });
+  await queue.addBulk(['user:1', 'a:b:c:d'].map((jobId) => ({ name: 'b', data: {}, opts: { jobId } })));
+  await flows.add(node('p', [node('c', [], { jobId: 'user:2' })], { jobId: 'user:3' }));
+  const seen = {};
+  await work(4, async (job) => ((seen[job.id] = [job.name, await job.getChildrenValues()]), job.id));
+  expect(seen).toEqual({
+    'user:1': ['a', {}],
+    'a:b:c:d': ['b', {}],
+    'user:2': ['c', {}],
+    'user:3': ['p', { 'bull:{mail}:user:2': 'user:2' }],
+  });
+  expect(await queue.getJob('user:1')).toMatchObject({ returnvalue: 'user:1' });
+  expect(await queue.remove('user:1')).toBe(1);
+});

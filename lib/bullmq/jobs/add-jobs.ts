@@ -44,8 +44,6 @@ export function assertAddable({ jobId, deduplication, transaction, repeat }: Job
   if (jobId === '0') throw new InvalidQueueArgumentException("JobId cannot be '0' or start with '0:'");
   if (jobId && /^-?[1-9]\d*$/.test(jobId))
     throw new InvalidQueueArgumentException('Custom Id cannot be integers');
-  if (jobId?.includes(':') && jobId.split(':').length !== 3)
-    throw new InvalidQueueArgumentException('Custom Id cannot contain :');
   if (deduplication && hasTransaction({ transaction })) throw cannotDeduplicate();
 }
 

@@ -73,7 +73,7 @@ export const jobScenarios: Record<string, Scenario> = {
     await add(4, { removeOnComplete: true });
     await p.work(1, async () => 1);
     await add(5);
-    for (const jobId of ['7', 'a:b', 'a:b:c', 'x'.repeat(300)]) await p.attempt(() => add(6, { jobId }));
+    for (const jobId of ['7', 'a:b:c', 'x'.repeat(300)]) await p.attempt(() => add(6, { jobId }));
   },
   async 'a retried job keeps counting its attempts'(p) {
     const job = await p.queue.add('a', {}, { attempts: 2 });

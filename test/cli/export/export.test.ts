@@ -48,6 +48,15 @@ describe.runIf(isTested('redis')).each([5, 6] as const)('to BullMQ %i', (version
     expect(await old.getDeduplicationJobId('b')).toBe(promoted.id);
   });
 
+  test("an id with a colon moves, unless it would overwrite one of BullMQ's own keys", async () => {
+    const { ours, run, work } = await exportFixture({ version });
+    const reserved = ['wait', 'de:a', 'repeat:a', 'user:lock'];
+    for (const jobId of ['user:42', ...reserved]) await ours.add('a', {}, { jobId });
+    expect(await run()).toMatchObject({ code: 1, tally: { exported: 1, left: { rejected: 4 } } });
+    expect(idsOf(await work())).toEqual(['user:42']);
+    expect(idsOf(await ours.getWaiting())).toEqual(reserved);
+  });
+
   test('integer ids, a pause and limits survive a round trip', async () => {
     const { ours, old, add, run, runImport } = await exportFixture({ version });
     await add(2);

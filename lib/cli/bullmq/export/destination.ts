@@ -12,6 +12,12 @@ const TIMEOUT_MS = 30_000;
 /** A BullMQ worker cannot start the job of a scheduler without `repeat`. This one adds no further job. */
 const LAST_RUN = { repeat: { every: 1, limit: 1, count: 1 } };
 
+/** BullMQ stores a job under its id, next to these keys of its queue and of other jobs. */
+const RESERVED_ID = new RegExp(
+  '^(active|wait|waiting-children|paused|id|delayed|prioritized|priority|stalled|stalled-check|completed|failed|repeat|limiter|' +
+    'meta|events|pc|marker)$|^(0|metrics|de|dn):|^repeat:(?!.*:\\d+$)|:(lock|logs|dependencies|processed|failed|unsuccessful)$',
+);
+
 /** ARGV: a job's id. BullMQ would drop the job in favour of a completed one, or give its integer id to a later job. */
 const FREE_ID = `
 local base, id, job = KEYS[1], ARGV[1], KEYS[1] .. ARGV[1]
@@ -76,6 +82,8 @@ export class Destination {
 
   async #holderOf({ job, hasScheduler }: Copy): Promise<CopyResult | null> {
     const { id = '', timestamp, data, repeatJobKey } = job;
+    if (RESERVED_ID.test(id))
+      return new Error('BullMQ keeps its own data under this id. Let a worker finish the job here.');
     const held = await this.keys.hash(id);
     if (Object.keys(held).length === 0) return null;
     const isCopy = held['timestamp'] === String(timestamp) && held['data'] === JSON.stringify(data);
