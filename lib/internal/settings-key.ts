@@ -4,13 +4,16 @@ import { types } from 'node:util';
 const serials = new WeakMap<object, number>();
 let lastSerial = 0;
 
+/** Says whether the function in a property equals any other with the same source code. */
+type BySource = (property: string, value: unknown) => boolean;
+
 /**
  * Returns the same string for settings that are equal now. The order of properties does not count, and neither do those that
  * are undefined. A function, an instance of a class and an object with a getter equal only themselves. The string is a digest,
  * because settings contain passwords.
  */
-export function settingsKey(settings: unknown): string {
-  return hash('sha256', textOf(settings, []), 'base64');
+export function settingsKey(settings: unknown, bySource?: BySource): string {
+  return hash('sha256', textOf(settings, [], bySource), 'base64');
 }
 
 /** Returns equal settings that a later assignment to the given object does not change, if a copy can be equal. */
@@ -22,7 +25,7 @@ function hasGetter(object: object): boolean {
   return Object.values(Object.getOwnPropertyDescriptors(object)).some(({ get }) => get !== undefined);
 }
 
-function textOf(value: unknown, ancestors: readonly object[]): string {
+function textOf(value: unknown, ancestors: readonly object[], bySource?: BySource): string {
   if (typeof value === 'string') return JSON.stringify(value);
   if (Object(value) !== value) return `${typeof value} ${String(value)}`;
   if (types.isUint8Array(value)) return `bytes ${Buffer.from(value).toString('base64')}`;
@@ -31,7 +34,10 @@ function textOf(value: unknown, ancestors: readonly object[]): string {
   const properties = Object.entries(Object.getOwnPropertyDescriptors(object));
   const texts = properties
     .filter(([, property]) => property.value !== undefined)
-    .map(([name, property]) => `${JSON.stringify(name)}: ${textOf(property.value, [...ancestors, object])}`);
+    .map(([name, { value: each }]) => {
+      const compared: unknown = typeof each === 'function' && bySource?.(name, each) ? [String(each)] : each;
+      return `${JSON.stringify(name)}: ${textOf(compared, [...ancestors, object], bySource)}`;
+    });
   // Two getters may agree now and differ later, as those of rotating passwords do.
   if (hasGetter(object)) texts.push(referenceTo(object));
   return `{${texts.sort().join()}}`;

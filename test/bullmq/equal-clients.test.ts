@@ -61,6 +61,8 @@ describe('ioredis clients', { tags: ['no-server'] }, () => {
     Object.entries({
       server: () => lazy({ db: 1, ...LOGIN, tls: { ca: [Buffer.from('a')] }, retryStrategy }),
       sentinels: () => lazy(sentinel()),
+      'inline functions': () => lazy({ retryStrategy: () => 1, reconnectOnError: () => true }),
+      'inline in a cluster': () => new Cluster([], { lazyConnect: true, clusterRetryStrategy: () => 1 }),
       cluster: () => cluster(1, { ...LOGIN }),
     }),
   )('are equal with the same settings: %s', ([, build]) => {
@@ -76,7 +78,8 @@ describe('ioredis clients', { tags: ['no-server'] }, () => {
       TLS: (n) => lazy({ tls: n ? {} : undefined }),
       'a certificate that may be renewed': () => lazy({ tls: { cert: 'a', key: 'b' } }),
       keyPrefix: (n) => lazy({ keyPrefix: n ? 'a:' : '' }),
-      closure: () => lazy({ retryStrategy: () => 1 }),
+      'a function that chooses the server': (n) => lazy({ natMap: () => ({ host: 'a', port: n }) }),
+      'another retryStrategy': (n) => lazy({ retryStrategy: n ? () => 1 : () => null }),
       class: () => new (class extends Redis {})({ lazyConnect: true }),
       master: (n) => lazy(sentinel(`m${n}`)),
       sentinels: (n) => lazy(sentinel('main', n + 1)),

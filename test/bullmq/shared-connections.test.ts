@@ -30,6 +30,7 @@ const isShared = async (first, second) => (await clientOf(first)) === (await cli
 test.for(
   Object.entries({
     certificates: () => ({ tls: { ca: [Buffer.from('a')] }, retryStrategy }),
+    'an inline retryStrategy': () => ({ retryStrategy: () => 1 }),
     sentinels: () => ({ name: 'main', sentinels: [{ host: '127.0.0.1', port: 1 }] }),
     redis: () => redis({ db: 1, password: String, limits: { a: { concurrency: 1 } } }),
     sql: () => sql({ url: `${url}?sslmode=require` }),
@@ -53,7 +54,6 @@ test.for(
     prefix: (n) => redis({ prefix: `p${n}` }),
     history: (n) => sql({ url, history: { maxCount: n + 1 } }),
     'state store': (n) => ({ default: redis({ stateStore: 'state' }), state: redis({ db: n }) }),
-    function: () => ({ retryStrategy: () => 1 }),
     getter: () => ({
       get password() {
         return 'p';
@@ -65,6 +65,18 @@ test.for(
   }),
 )('other settings do not: %s', async ([, build]) => {
   expect(await isShared(build(0), build(1))).toBe(false);
+});
+
+test('a function that can choose the server is not shared, and a warning names its option', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  const settings = (db) => ({ db, tls: { checkServerIdentity: () => undefined }, retryStrategy: () => 1 });
+  await isShared(settings(1), settings(2));
+  expect(warn).not.toHaveBeenCalled();
+  expect(await isShared(settings(3), settings(3))).toBe(false);
+  expect(warn.mock.calls.map(([message]) => message)).toEqual([
+    expect.stringContaining('checkServerIdentity'),
+  ]);
 });
 
 test('settings count as they were when they were used', async () => {

@@ -21,6 +21,7 @@ import type { Untyped } from '../names/untyped.js';
 import type { Telemetry } from '../telemetry/telemetry-types.js';
 import type { Patience } from './calls.js';
 import { EqualClients } from './equal-clients.js';
+import { sharingKey, UnsharedFunctions } from './inline-functions.js';
 import { QueueBinding } from './queue-binding.js';
 
 /** Options of ioredis, with an optional `url`. */
@@ -56,10 +57,16 @@ export interface QueueBaseOptions {
   blockingConnection?: boolean;
 }
 
-export interface SharedClient {
+interface SharedBinding {
+  readonly opening: Promise<QueueBinding>;
+  users: number;
+}
+
+interface SharedClient {
   readonly opening: Promise<QueueClient>;
-  readonly bindings: Map<string, { readonly opening: Promise<QueueBinding>; users: number }>;
-  readonly patience: Patience;
+  /** By queue, and then by `retryStrategy`. Two of those with the same source code can make calls wait for different times. */
+  readonly bindings: Map<string, Map<unknown, SharedBinding>>;
+  readonly functions: UnsharedFunctions | undefined;
   users: number;
   release(): Promise<void>;
 }
@@ -68,6 +75,7 @@ export interface SharedClient {
 const BACKEND_PATIENCE_MS = 60_000;
 /** The bounds of BullMQ's default `retryStrategy`. */
 const RECONNECT = { firstMs: 1_000, longestMs: 20_000 };
+const defaultRetryStrategy = (times: number): number => backoffMs(times, RECONNECT);
 const DEFAULT_LOCK_MS = 30_000;
 /** The options of each job decide what is removed. */
 export const KEEP_ALL = { maxAgeSeconds: MAX_DELAY_SECONDS, maxCount: 2 ** 31 - 1 };
@@ -93,7 +101,9 @@ function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): S
   const shared: SharedClient = clients.get(key) ?? {
     opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
     bindings: new Map(),
-    patience: patienceOf(connection),
+    functions: isBackend(connection)
+      ? undefined
+      : new UnsharedFunctions({ options: connection['options'] ?? connection, lockMs }),
     users: 0,
     async release() {
       const client = await shared.opening.catch(() => null);
@@ -104,7 +114,10 @@ function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): S
       await client?.close();
     },
   };
-  if (!clients.has(key)) announceReleases(shared).catch(() => undefined);
+  if (!clients.has(key)) {
+    announceReleases(shared).catch(() => undefined);
+    for (const other of clients.values()) shared.functions?.warnIfApartFrom(other.functions);
+  }
   // A later object must not inherit the error of an earlier one.
   shared.opening.catch(forget);
   shared.users += 1;
@@ -116,7 +129,7 @@ function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): S
 async function announceReleases({ opening, bindings }: SharedClient): Promise<void> {
   const client = await opening;
   client.queue.connection.feature(Batches).progress.releaseListeners.add(async (parent, at) => {
-    const inUse = await bindings.get(parent.queue)?.opening;
+    const inUse = await bindings.get(parent.queue)?.values().next().value?.opening;
     const binding = inUse ?? new QueueBinding(client, parent.queue);
     announceRelease(binding, parent, at);
     if (inUse === undefined) await binding.events.flush();
@@ -136,7 +149,7 @@ function clientsLike(connection: ConnectionOptions): Map<string, SharedClient> {
 
 /** The lease is a setting of the backend, so each `lockDuration` needs a client. */
 function clientKeyOf(connection: ConnectionOptions, lockMs: number): string {
-  if (!isBackend(connection)) return settingsKey({ connection, lockMs });
+  if (!isBackend(connection)) return sharingKey({ connection, lockMs });
   const backends = Object.entries(backendsOf(connection)).map(([name, backend]) => [
     name,
     settingsKeyOf(backend) ?? identityOf(backend),
@@ -146,13 +159,14 @@ function clientKeyOf(connection: ConnectionOptions, lockMs: number): string {
 
 /** The objects of one queue on one client share a binding, and so the order of their calls. */
 export function shareBinding(connection: ConnectionOptions, queue: string, lockMs?: number) {
+  const options = isBackend(connection) ? undefined : ioredisOptionsOf(connection);
   // A test double of ioredis may have no options to compare.
   if (isBackend(connection) || !isIoredis(connection) || !connection['options'])
-    return bindingOn(connection, queue, lockMs);
+    return bindingOn(shareClient(connection, lockMs), queue, options);
   const client = connection as RedisClient;
   const clients = EqualClients.join(client);
   try {
-    const { opening, release } = bindingOn(clients, queue, lockMs);
+    const { opening, release } = bindingOn(shareClient(clients, lockMs), queue, options);
     return { opening, release: () => release().finally(() => clients.leave(client)) };
   } catch (error) {
     clients.leave(client);
@@ -160,10 +174,11 @@ export function shareBinding(connection: ConnectionOptions, queue: string, lockM
   }
 }
 
-function bindingOn(connection: ConnectionOptions, queue: string, lockMs?: number) {
-  const shared = shareClient(connection, lockMs);
-  const binding = shared.bindings.getOrInsertComputed(queue, () => ({
-    opening: shared.opening.then((client) => new QueueBinding(client, queue, shared.patience)),
+/** A backend has no `options`. */
+function bindingOn(shared: SharedClient, queue: string, options: RedisOptions | undefined) {
+  const ofQueue = shared.bindings.getOrInsert(queue, new Map());
+  const binding = ofQueue.getOrInsertComputed(options?.retryStrategy, () => ({
+    opening: shared.opening.then((client) => new QueueBinding(client, queue, patienceOf(options))),
     users: 0,
   }));
   binding.users += 1;
@@ -171,7 +186,8 @@ function bindingOn(connection: ConnectionOptions, queue: string, lockMs?: number
     opening: binding.opening,
     release: (): Promise<void> => {
       if ((binding.users -= 1) === 0) {
-        shared.bindings.delete(queue);
+        ofQueue.delete(options?.retryStrategy);
+        if (ofQueue.size === 0) shared.bindings.delete(queue);
         binding.opening.then(({ calls }) => calls.end()).catch(() => undefined);
       }
       return shared.release();
@@ -184,9 +200,7 @@ function ioredisOptionsOf(connection: RedisOptions): RedisOptions {
   const options: RedisOptions = connection['options'] ?? connection;
   const { enableOfflineQueue, autoResendUnfulfilledCommands } = options;
   const { maxRetriesPerRequest = connection['isCluster'] ? null : 20 } = options;
-  const {
-    retryStrategy = options['clusterRetryStrategy'] ?? ((times: number) => backoffMs(times, RECONNECT)),
-  } = options;
+  const { retryStrategy = options['clusterRetryStrategy'] ?? defaultRetryStrategy } = options;
   const { commandTimeout = options['commandTimeout'], connectTimeout } = options['redisOptions'] ?? options;
   return {
     enableOfflineQueue,
@@ -203,9 +217,8 @@ function timeoutOf(given: unknown): number | undefined {
   return Number(given) > 0 ? Number(given) : undefined;
 }
 
-function patienceOf(connection: ConnectionOptions): Patience {
-  if (isBackend(connection)) return () => [BACKEND_PATIENCE_MS].values();
-  const options = ioredisOptionsOf(connection);
+function patienceOf(options: RedisOptions | undefined): Patience {
+  if (options === undefined) return () => [BACKEND_PATIENCE_MS].values();
   return (error) => reconnects(options, error);
 }
 

@@ -6,7 +6,7 @@ import { importIoRedis, plainClient, type RedisClient } from '../../backends/red
 import { redisSettings } from '../../backends/redis/redis.options.js';
 import { isReply, replyCodeOf } from '../../backends/redis/server-errors.js';
 import { within } from '../../internal/deadline.js';
-import { settingsKey } from '../../internal/settings-key.js';
+import { sharingKey } from './inline-functions.js';
 
 /** The client of one server, as opposed to a cluster. */
 type Redis = Extract<RedisClient, { stream: unknown }>;
@@ -42,7 +42,7 @@ function keyOf(client: RedisClient): string {
   const hasCertificate = [tls, sentinelTLS].some(
     (each) => typeof each === 'object' && (each?.cert ?? each?.pfx),
   );
-  return settingsKey({
+  return sharingKey({
     kind: [client.constructor, Reflect.get(client, 'duplicate')],
     nodes: Reflect.get(client, 'startupNodes'),
     options: { ...client.options, ...NO_LOGIN, redisOptions: { ...server, ...NO_LOGIN } },
