@@ -11,6 +11,7 @@ export * from './push-options.js';
 export * from './pusher.js';
 export * from './queue-connection.js';
 export * from './receiver.js';
+export * from './spacing.js';
 export * from './reported-value.js';
 export * from './resend.js';
 export * from './settler.js';

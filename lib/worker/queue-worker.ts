@@ -22,6 +22,7 @@ import { Watchdog } from './delivery/watchdog.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { whyNoPrefetch } from './fetch/prefetch.js';
 import { RunLimits } from './fetch/run-limits.js';
+import { SKIMMING_PREFETCH, Skimming } from './fetch/skimming.js';
 import { Slots } from './fetch/slots.js';
 import type { FetchContext } from './fetch/source.js';
 import { WaitingArea } from './fetch/waiting-area.js';
@@ -44,6 +45,7 @@ import { Reporter } from './report/reporter.js';
 const FORCED_STOP_WAIT_MS = 1_000;
 
 const FORCED_TO_STOP = 'The worker was forced to stop.';
+const SKIMMED = 'The job was fetched with jobs that the worker cannot run, and has no slot.';
 const ABANDONED =
   'are held by handlers that ignore their timeout. Restart the worker, and make those handlers pass ' +
   'delivery.signal to the calls that they await';
@@ -57,6 +59,7 @@ export class QueueWorker {
   /** All parts of the worker share this object, and see a change in it. */
   readonly #options: WorkerOptions;
   readonly #wantedPrefetch: number;
+  readonly #skimming: Skimming;
   readonly #chunks: Chunks;
   readonly #alone: RunAlone;
   readonly #log: WorkerLog;
@@ -115,7 +118,10 @@ export class QueueWorker {
       fetching: () => this.#fetchLoop,
     });
     const reporter = new Reporter(dependencies, options.name, log);
-    const shared = { options, log, reporter, postponements: new Postponements(backend, options) };
+    const { backlogs } = connection.receiver;
+    this.#skimming = new Skimming(backlogs, () => void this.#followSkimming());
+    const postponements = new Postponements(backend, options, backlogs, this.#skimming);
+    const shared = { options, log, reporter, postponements };
     const worker: WorkerContext = {
       ...dependencies,
       ...shared,
@@ -272,15 +278,31 @@ export class QueueWorker {
   }
 
   #setPrefetch(): void {
-    if (this.#wantedPrefetch === 0) return;
     const options = this.#options;
-    const reason = whyNoPrefetch(
-      this.#context.connection,
-      options,
-      (queue) => this.#chunks.queue(queue) !== undefined,
+    const reason = this.#whyNoPrefetch();
+    if (reason !== null && options.prefetch && this.#wantedPrefetch > 0)
+      this.#log.worker('warn', 'worker.prefetch-off', { reason });
+    const prefetch = Math.max(
+      this.#wantedPrefetch,
+      this.#skimming.isOn && this.#maySkim ? SKIMMING_PREFETCH : 0,
     );
-    if (reason !== null && options.prefetch) this.#log.worker('warn', 'worker.prefetch-off', { reason });
-    Object.assign(options, { prefetch: reason === null ? this.#wantedPrefetch : 0 });
+    Object.assign(options, { prefetch: reason === null ? prefetch : 0 });
+  }
+
+  #whyNoPrefetch(): string | null {
+    const hasChunks = (queue: string): boolean => this.#chunks.queue(queue) !== undefined;
+    return whyNoPrefetch(this.#context.connection, this.#options, hasChunks);
+  }
+
+  /** Without a crash allowance, one crash would fail the prefetched jobs. */
+  get #maySkim(): boolean {
+    return this.#options.crashAllowance > 0 && this.#whyNoPrefetch() === null;
+  }
+
+  async #followSkimming(): Promise<void> {
+    if (this.#fetchLoop === null || this.stopping || !this.#maySkim) return;
+    await this.#fetchLoop.restart(() => this.#setPrefetch());
+    if (!this.#options.prefetch) await this.#waiting?.requeue(SKIMMED, () => true);
   }
 
   #observeQueues(): void {
@@ -334,6 +356,7 @@ export class QueueWorker {
       connection,
       limits,
       pace: postponements.pace,
+      skimming: this.#skimming,
       waiting,
       features,
       signal: this.#stopping.signal,

@@ -124,6 +124,7 @@ export class Delivery implements HeldDelivery {
   #pausedAt: number | null = null;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
+  readonly #reservedAt: number;
   #state: State = 'reserved';
   #isSent = false;
   #span: JobSpan | null = null;
@@ -133,6 +134,7 @@ export class Delivery implements HeldDelivery {
   constructor(context: DeliveryContext, job: QueuedJob, reservedAt: number) {
     const { connection, registry, options } = context;
     this.#context = context;
+    this.#reservedAt = reservedAt;
     this.job = job;
     this.delivered = job;
     this.definition = registry.find(job.class);
@@ -251,7 +253,7 @@ export class Delivery implements HeldDelivery {
     const instance = rebuild(this.definition, this.job);
     this.instance = instance;
     this.secrets.readAgain(this.definition, this.job.args);
-    this.#context.postponements.pace.rebuilt();
+    this.#context.postponements.rebuilt();
     if (this.chunk !== null) return (this.handling = this.chunk.join(this, instance, view));
     const around = this.aroundHandler;
     if (around !== undefined)
@@ -363,7 +365,7 @@ export class Delivery implements HeldDelivery {
     const sending = sender.send(this, verdict, () => slots.settlementFailed(this));
     slots.settlementSent(this, verdict);
     const result = await sending;
-    if (verdict.action === 'postpone') postponements.settled(this.job, this.startedAt);
+    postponements.settled(this.job, verdict, this.#reservedAt);
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
     if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
     if (this.ack?.isApplied === false) {

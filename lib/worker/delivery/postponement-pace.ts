@@ -2,6 +2,7 @@
 // that can run it, and bounds the time that the others spend on it (ADR 0013).
 import { marksOf, type QueuedJob } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
+import type { Spacing } from '../../queue/index.js';
 
 /** A worker lets the others go first for this long after a postponement. */
 const GIVES_WAY_MS = 60_000;
@@ -10,29 +11,23 @@ const HESITATION_MS = 100;
 const SHARE_OF_IDLE_TIME = 1 / 10;
 const EAGER_POLLS = { shortestMs: 10, ofElapsed: 1 / 20 };
 
-/** Jobs that come back again and again may take this share of the worker's time. Their reserves take about as much again. */
-const SHARE_OF_TIME = 1 / 8;
-/** A longer postponement met an outage, and says nothing about the next ones. */
-const LONGEST_COST_MS = 250;
-
 /** A job's first delays are about this long. */
 const FIRST_DELAY_MS = 1_000;
 
 /** The pace of one worker. All times are `performance.now()` times. */
 export class PostponementPace {
   readonly #options: { readonly concurrency: number };
-  readonly #longestDelayMs: number;
+  readonly #spacing: Spacing;
   #tookOverAt = -Infinity;
   #rebuiltAt = -Infinity;
   #postponedAt = -Infinity;
   #heldUntil = -Infinity;
   /** The number of postponements at `#postponedAt`, of which each fades over about a first delay. */
   #recent = 0;
-  #spacedUntil = 0;
 
-  constructor(options: { readonly concurrency: number }, longestDelayMs: number) {
+  constructor(options: { readonly concurrency: number }, spacing: Spacing) {
     this.#options = options;
-    this.#longestDelayMs = longestDelayMs;
+    this.#spacing = spacing;
   }
 
   /**
@@ -54,7 +49,7 @@ export class PostponementPace {
 
   /** The shortest delay of a job that is postponed now. */
   get spacingMs(): number {
-    return this.#spacedUntil - performance.now();
+    return this.#spacing.delayMs;
   }
 
   /** Call when the worker has received a job whose class it has. */
@@ -65,6 +60,7 @@ export class PostponementPace {
   /** Call when the worker could rebuild a job. */
   rebuilt(): void {
     this.#rebuiltAt = performance.now();
+    this.#spacing.countStart();
   }
 
   /**
@@ -79,18 +75,13 @@ export class PostponementPace {
   }
 
   /**
-   * Call when the server has answered a postponement. A postponed job keeps its place at the head of its queue, where many of them
-   * could take all of this worker's time. So the time that one took delays the return of the next ones. Deliveries that overlap
-   * count once. A job's first postponement is free, because most jobs then go to a worker that has their class.
+   * Call when the server has answered a postponement. A job's first one does not space out the next jobs, because most jobs then go
+   * to a worker that has their class.
    */
-  settled(startedAt: number, isRepeated: boolean): void {
-    const now = performance.now();
-    const costMs = Math.min(now - Math.max(startedAt, this.#postponedAt, this.#heldUntil), LONGEST_COST_MS);
+  settled(queue: string, reservedAt: number, isRepeated: boolean): void {
+    if (isRepeated) this.#spacing.add(queue, Math.max(reservedAt, this.#postponedAt, this.#heldUntil));
     this.#recent = this.#recentNow + 1;
-    this.#postponedAt = now;
-    if (!isRepeated) return;
-    const until = Math.max(this.#spacedUntil, now) + costMs / SHARE_OF_TIME;
-    this.#spacedUntil = Math.min(until, now + this.#longestDelayMs);
+    this.#postponedAt = performance.now();
   }
 
   get #recentNow(): number {

@@ -6,10 +6,11 @@ import {
   type QueueBackend,
   type QueuedJob,
 } from '../../contract/index.js';
-import type { Verdict } from '../../queue/index.js';
+import { type Backlogs, Spacing, type Verdict } from '../../queue/index.js';
+import type { Skimming } from '../fetch/skimming.js';
 import { PostponementPace } from './postponement-pace.js';
 
-/** The longest delay. It is also the unit of `postponedRounds`, which stored jobs have, so it cannot change. */
+/** The longest delay without a backlog. It is also the unit of `postponedRounds`, which stored jobs have, so it cannot change. */
 const ROUND_SECONDS = 30;
 /** A worker that has the class finds the job only while it is due, so the delay stays small compared with the wait so far. */
 const SHARE_OF_WAIT = 0.05;
@@ -18,6 +19,12 @@ const LONGEST_GRACE_SECONDS = 24 * 3_600;
 
 /** The share of jobs that wait one more unit of the backend's delays. */
 const SKIPS_A_TURN = 1 / 4;
+
+const POSTPONED_JOBS = { shareOfTime: 1 / 6, longestMs: ROUND_SECONDS * 1_000 };
+/** A job that defers itself has asked for its delay, so only a backlog lengthens that. */
+const DEFERRED_JOBS = { shareOfTime: 1 / 3, longestMs: 0 };
+/** A short burst of deferrals holds up nothing. */
+const IGNORED_DEFERRAL_SPACING_MS = 2_000;
 
 const MAX_REMEMBERED = 20_000;
 const REMEMBERED_MS = 600_000;
@@ -52,7 +59,8 @@ export function postponementSeconds(waitedSeconds: number): number {
 }
 
 /**
- * Decides for one worker how long the jobs that it cannot rebuild are postponed, and when their grace ends.
+ * Decides for one worker how long the jobs that it cannot rebuild are postponed, and when their grace ends. It also spaces
+ * out jobs that keep deferring themselves.
  *
  * A job's header holds its wait in whole rounds, and the worker remembers the rest. So forgetting a job only makes its grace
  * longer, and never shorter.
@@ -61,28 +69,47 @@ export class Postponements {
   readonly pace: PostponementPace;
   readonly #backend: QueueBackend;
   readonly #options: Options;
+  readonly #deferrals: Spacing;
+  readonly #skimming: Skimming;
   /** By job id, least recently seen first. */
   readonly #seen = new Map<string, Seen>();
   readonly #loggedNames = new Set<string>();
   #logsAgainAt = 0;
 
-  constructor(backend: QueueBackend, options: Options) {
-    this.pace = new PostponementPace(options, ROUND_SECONDS * 1_000);
+  constructor(backend: QueueBackend, options: Options, backlogs: Backlogs, skimming: Skimming) {
+    this.pace = new PostponementPace(options, new Spacing(backlogs, POSTPONED_JOBS));
+    this.#deferrals = new Spacing(backlogs, DEFERRED_JOBS);
+    this.#skimming = skimming;
     this.#backend = backend;
     this.#options = options;
   }
 
   /** Resolves with the verdict when it is time to send it. */
   whenDue(job: QueuedJob, verdict: Verdict): Verdict | Promise<Verdict> {
-    const wasPostponed = marksOf(job.header).postponedRounds > 0 || this.#hasReturned(job);
     const { freeDeferral, delayGranularitySeconds } = this.#backend.capabilities;
-    if (!freeDeferral || !wasPostponed) return verdict;
+    if (!freeDeferral || !this.#wasPostponed(job)) return verdict;
     return this.pace.holdJob(delayGranularitySeconds * 1_000)?.then(() => verdict) ?? verdict;
   }
 
-  /** Call when the server has answered a postponement. */
-  settled(job: QueuedJob, startedAt: number): void {
-    this.pace.settled(startedAt, this.#hasReturned(job));
+  /** Call when the worker could rebuild a job. */
+  rebuilt(): void {
+    this.pace.rebuilt();
+    this.#deferrals.countStart();
+    this.#skimming.countStart();
+  }
+
+  /** Call when the server has answered a settlement. */
+  settled(job: QueuedJob, { action }: Verdict, reservedAt: number): void {
+    if (action === 'defer' && job.deferrals > 0) this.#deferrals.add(job.queue, reservedAt);
+    if (action !== 'postpone') return;
+    this.pace.settled(job.queue, reservedAt, this.#wasPostponed(job));
+    this.#skimming.countPutBack(job.queue, 1);
+  }
+
+  /** The shortest delay of a job that defers itself now. A deferred job returns ahead of every priority. */
+  shortestDeferralSeconds({ deferrals }: QueuedJob): number {
+    const ms = deferrals === 0 ? 0 : Math.ceil(this.#deferrals.delayMs) - IGNORED_DEFERRAL_SPACING_MS;
+    return Math.min(Math.max(ms, 0) / 1_000, this.#backend.capabilities.maxReleaseDelaySeconds);
   }
 
   /** Returns null after the job's grace. */
@@ -111,7 +138,10 @@ export class Postponements {
   /** For a job that waits for its key however long that takes. It spends no attempt on any backend. */
   untilKey(job: QueuedJob, error: unknown): Verdict {
     const verdict = this.#postpone(job, error, Infinity) as Postponement;
-    return this.#backend.capabilities.freeDeferral ? verdict : { ...verdict, needsCopy: true };
+    const { freeDeferral, maxPushDelaySeconds } = this.#backend.capabilities;
+    if (freeDeferral) return verdict;
+    const delaySeconds = Math.min(verdict.delaySeconds, Math.max(maxPushDelaySeconds, ROUND_SECONDS));
+    return { ...verdict, delaySeconds, needsCopy: true };
   }
 
   /** Call when a job has failed permanently, so that an operator's retry gets a new grace. */
@@ -137,7 +167,8 @@ export class Postponements {
 
     const isWholeRound = !capabilities.freeDeferral || (seen === null && this.#cannotFollow(job));
     const wantedSeconds = isWholeRound ? ROUND_SECONDS : this.#delaySeconds(waitedSeconds);
-    const delaySeconds = Math.min(wantedSeconds, capabilities.maxReleaseDelaySeconds);
+    const spacedSeconds = Math.max(wantedSeconds, Math.ceil(this.pace.spacingMs) / 1_000);
+    const delaySeconds = Math.min(spacedSeconds, capabilities.maxReleaseDelaySeconds);
     // The first round is stored at once, so that lists show the job as postponed.
     const waitedRounds = isWholeRound ? rounds + 1 : Math.floor(waitedSeconds / ROUND_SECONDS);
     // An endless wait stores no more. It would use up the grace that a worker with the key gives a job of an unknown class.
@@ -153,9 +184,10 @@ export class Postponements {
     };
   }
 
-  /** Whether this worker had postponed the job before its last delivery too. */
-  #hasReturned({ id }: QueuedJob): boolean {
-    return (this.#seen.get(id)?.waitedSeconds ?? 0) > 0;
+  /** Whether a worker had postponed the job before this delivery. Without `freeDeferral`, any job may be the copy of such a one. */
+  #wasPostponed({ id, header }: QueuedJob): boolean {
+    if (!this.#backend.capabilities.freeDeferral) return true;
+    return marksOf(header).postponedRounds > 0 || (this.#seen.get(id)?.waitedSeconds ?? 0) > 0;
   }
 
   #recall(
@@ -190,7 +222,7 @@ export class Postponements {
     // A broker deals jobs out in turn. If they always returned in the same order, each could meet the wrong worker every time.
     const skippedMs =
       Math.random() < SKIPS_A_TURN ? this.#backend.capabilities.delayGranularitySeconds * 1_000 : 0;
-    return Math.min(Math.ceil(Math.max(jitteredMs + skippedMs, this.pace.spacingMs)) / 1_000, ROUND_SECONDS);
+    return Math.min(Math.ceil(jitteredMs + skippedMs) / 1_000, ROUND_SECONDS);
   }
 
   #mayLog(name: string, now: number): boolean {

@@ -75,7 +75,8 @@ export function verdictOnError(
   const { interruption, capabilities, postponements, hasWorkerFor } = circumstances;
   if (error instanceof DeferJobException) {
     const delay = checkedDelay(error.seconds, capabilities.maxReleaseDelaySeconds, 'DeferJobException');
-    return { action: 'defer', error, ...delay };
+    const delaySeconds = Math.max(delay.delaySeconds, postponements.shortestDeferralSeconds(job));
+    return { action: 'defer', error, ...delay, delaySeconds };
   }
   const notRebuilt = interruption === null ? whyNotRebuilt(delivery, error) : null;
   if (notRebuilt === null) {

@@ -279,10 +279,11 @@ export class Consumers {
     }
     const size = this.#pollSize(source);
     const result = await source.fetch(size, (limit) =>
-      connection.receiver.poll([source.name], { limit, timeoutMs: 0, signal }),
+      connection.receiver.poll([source.name], { limit, timeoutMs: 0, signal, isRepeated: true }),
     );
     if (result === null) return false;
-    const count = result.items.length;
+    const count = result.items.length + (result.skipped ?? 0);
+    source.noteFetched(count, size);
     // An empty queue does not end the outage of a later one.
     if (count > 0) this.#sources.responded();
     else if (source.needsPermits) source.rest(source.idlePollMs < Infinity ? source.idlePollMs : REST_MS);
@@ -331,6 +332,7 @@ export class Consumers {
       markActive?.();
       this.#context.alone.noteArrivals([item]);
       this.#context.start(item, arrivedAt, markActive);
+      source.noteDelivered();
       if (this.#isNearLimit || this.#context.waiting.isPaused || fillsChunks(source)) this.#sources.wake();
       else if (!isOnly) this.#sources.wakeBy(arrivedAt + CHECK_MS);
       else if (this.#needsResizing(source, arrivedAt)) this.#sources.wake();

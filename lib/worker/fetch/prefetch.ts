@@ -46,9 +46,9 @@ export class PrefetchWindow {
     return Math.max(0, Math.min(prefetch, pace));
   }
 
-  countStart(now: number): void {
+  countStart(now: number, count = 1): void {
     this.#advance(now);
-    this.#started += 1;
+    this.#started += count;
   }
 
   #advance(now: number): void {

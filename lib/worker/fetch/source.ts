@@ -1,4 +1,4 @@
-import type { Consumption } from '../../contract/index.js';
+import { type Consumption, limitsOf } from '../../contract/index.js';
 import type { Feature, FetchLimit, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { ChunkedQueue } from '../chunks/chunked-queue.js';
 import type { Chunks } from '../chunks/chunks.js';
@@ -7,6 +7,7 @@ import type { PostponementPace } from '../delivery/postponement-pace.js';
 import type { IsolatedJobs } from '../isolation/isolated-jobs.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
+import type { Skimming } from './skimming.js';
 import type { Slots } from './slots.js';
 import type { WaitingArea } from './waiting-area.js';
 
@@ -23,6 +24,7 @@ export interface FetchContext {
   readonly isolated: IsolatedJobs | null;
   readonly limits: RunLimits;
   readonly pace: PostponementPace;
+  readonly skimming: Skimming;
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
   /** See `PollOptions`. */
@@ -136,10 +138,30 @@ export class Source {
   }
 
   /** A job releases its permit when it frees its slot. `onFree` is for jobs without permits. */
-  start({ items, requestedAt }: PollResult, onFree?: () => void): void {
+  start({ items, requestedAt, skipped = 0 }: PollResult, onFree?: () => void): void {
+    if (skipped > 0) {
+      this.#context.waiting.prefetch.countStart(performance.now(), skipped);
+      this.#context.skimming.countPutBack(this.name, skipped);
+    }
     const free = this.needsPermits ? (): void => this.#release(1, 'finished') : onFree;
     this.#context.alone.noteArrivals(items);
     for (const item of items) this.#context.start(item, requestedAt, free);
+  }
+
+  /** Call with the number of jobs that a fetch has got. A limit can keep it short although the queue has more. */
+  noteFetched(count: number, wanted: number): void {
+    const { connection, slots } = this.#context;
+    const isFull = count >= Math.min(wanted, connection.backend.deliveriesPerRequest ?? wanted);
+    const isHeldBack =
+      limitsOf(connection.settings.limits, this.name) !== undefined && count + slots.usedBy(this.name) > 0;
+    connection.receiver.backlogs.note(this.name, isFull || isHeldBack);
+  }
+
+  /** Call when its consumer has delivered a job. With a backlog, the broker keeps much of the prefetch in use. */
+  noteDelivered(): void {
+    const { connection, slots, waiting } = this.#context;
+    const prefetch = this.#concurrency + (this.consumer?.window ?? 0);
+    connection.receiver.backlogs.note(this.name, slots.size + waiting.size >= prefetch / 2);
   }
 
   /** Opens a consumer. All its errors go to `ended`. */
@@ -151,6 +173,8 @@ export class Source {
     const { connection } = this.#context;
     const prefetch = Math.max(this.#concurrency, 1) + (this.hasIsolatedJobs ? 0 : window);
     const opening = connection.consume(this.name, { prefetch, goesLast, take, ended }).catch(ended);
+    // Jobs from a newer version never get to `noteDelivered()`.
+    connection.receiver.backlogs.note(this.name, true);
     this.sample = NO_SAMPLE;
     this.consumer = { window, goesLast, opening };
     this.consumer.consumption = await opening;

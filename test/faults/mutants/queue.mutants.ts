@@ -33,8 +33,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        "{ operation: 'release', receipt, changes: {}, delaySeconds: NEWER_VERSION_DELAY_SECONDS }",
-        "{ operation: 'ack', receipt, followUps: [] }",
+        "{ operation: 'release', receipt, changes: {}, delaySeconds };",
+        "{ operation: 'ack', receipt, followUps: [] };",
       ),
     ],
     caughtBy: {

@@ -31,6 +31,20 @@ export const workerMutants: SourceMutants = {
     patches: [code('fetch/fetch-loop', 'each.isStarting &&', 'false &&')],
     caughtBy: caughtBy('changes', 'let no job start after a pause when state.write takes 500 ms'),
   },
+  'a worker puts back a backlog of unknown jobs one at a time': {
+    patches: [code('fetch/skimming', 'this.#inARow >= IN_A_ROW', 'false')],
+    caughtBy: caughtBy(
+      'crowded-queues',
+      'a worker soon gets through unknown jobs to its own job on the queue low',
+    ),
+  },
+  'a backlog does not lengthen the delays of its jobs': {
+    patches: [code('fetch/source', 'isFull || isHeldBack', 'false')],
+    caughtBy: caughtBy(
+      'crowded-queues',
+      'a worker that must fetch one job at a time gets through unknown jobs too',
+    ),
+  },
   'a chunk mixes groups': {
     patches: [code('chunks/chunks', "group ?? ''", "''")],
     caughtBy: caughtBy('chunks', 'never mixes groups, and holds few jobs however many groups wait'),

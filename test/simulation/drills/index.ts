@@ -3,6 +3,7 @@ import { type Plan, VOCABULARY } from '../plan.js';
 import { repeaters, trees } from './bullmq.js';
 import { calendars } from './calendars.js';
 import { clashes } from './clashes.js';
+import { crowds } from './crowds.js';
 import { blockers, deploys, namesakes } from './deploys.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
@@ -26,6 +27,7 @@ export const DRILLS = {
   stuckRows,
   changingRows,
   clashes,
+  crowds,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */

@@ -1,0 +1,137 @@
+// @module-tag no-server
+// A backlog that a worker keeps putting back must not keep it from its own jobs. The time is virtual.
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers/promises';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { DeferJobException, type Settlement } from '../../lib/contract/index.js';
+import { Job } from '../../lib/jobs/index.js';
+import type { QueueWorker, WorkerOptions } from '../../lib/worker/index.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { fakePromiseTimer } from '../support/promise-timer.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
+
+const ROUND_TRIP_MS = 50;
+/** One at a time, a worker needs 50 seconds for these. */
+const BACKLOG = 500;
+
+@Job({ args: ['label'] })
+class OtherJob {
+  constructor(readonly label: string) {}
+
+  handle(): void {}
+}
+
+const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+class DistantBackend extends ScriptedBackend {
+  override async reserve(queues: readonly string[], limit: number) {
+    await pause(ROUND_TRIP_MS);
+    return super.reserve(queues, limit);
+  }
+
+  override async settle(settlements: readonly Settlement[]) {
+    await pause(ROUND_TRIP_MS);
+    return super.settle(settlements);
+  }
+}
+
+const workers: QueueWorker[] = [];
+
+// With real iterations of the event loop, the fake clock would run ahead of the worker.
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] });
+  vi.spyOn(timers, 'setTimeout').mockImplementation(fakePromiseTimer);
+  vi.spyOn(timers, 'setImmediate').mockResolvedValue(undefined);
+  syncBuiltinESMExports();
+});
+
+afterEach(async () => {
+  for (const worker of workers.splice(0)) worker.stop();
+  await vi.advanceTimersByTimeAsync(30_000);
+  vi.restoreAllMocks();
+  vi.useRealTimers();
+  syncBuiltinESMExports();
+});
+
+function start(fixture: WorkerFixture, options: Partial<WorkerOptions> = {}) {
+  const worker = fixture.worker({ queues: ['high', 'low'], maxAttempts: 1, ...options });
+  workers.push(worker);
+  void worker.run();
+  return worker;
+}
+
+async function within(seconds: number, isDone: () => boolean) {
+  for (let passed = 0; passed < seconds && !isDone(); passed += 0.25) await vi.advanceTimersByTimeAsync(250);
+  return isDone();
+}
+
+async function crowded(kind: 'unknown' | 'newer' | 'deferring', count = BACKLOG) {
+  const fixture = new WorkerFixture(new DistantBackend());
+  const { inner } = fixture.backend;
+  const store = inner.store.bind(inner);
+  if (kind === 'newer')
+    vi.spyOn(inner, 'store').mockImplementationOnce((jobs) =>
+      store(jobs.map((job) => ({ ...job, header: { ...job.header, v: 99 } }))),
+    );
+  const jobs = Array.from({ length: count }, () =>
+    kind === 'deferring' ? new LabelledJob('deferring') : new OtherJob('other'),
+  );
+  await fixture.queue.pushMany(jobs, { queue: 'high', priority: 5 });
+  fixture.handler = (_, { label }) => {
+    if (label === 'deferring') throw new DeferJobException(1);
+  };
+  return fixture;
+}
+
+test.each([
+  ['unknown', 'high'],
+  ['unknown', 'low'],
+  ['newer', 'high'],
+  ['newer', 'low'],
+] as const)('a worker soon gets through %s jobs to its own job on the queue %s', async (kind, queue) => {
+  const fixture = await crowded(kind);
+  await fixture.push('own', { queue });
+  start(fixture);
+  expect(await within(15, () => fixture.begun.includes('own'))).toBe(true);
+  await vi.advanceTimersByTimeAsync(20_000);
+  await fixture.push('later', { queue });
+  expect(await within(5, () => fixture.begun.includes('later'))).toBe(true);
+});
+
+test.each(['unknown', 'newer', 'deferring'] as const)(
+  'a worker that must fetch one job at a time gets through %s jobs too',
+  async (kind) => {
+    const fixture = await crowded(kind);
+    await fixture.push('own', { queue: 'low' });
+    start(fixture, { renewLeases: false });
+    expect(await within(200, () => fixture.begun.includes('own'))).toBe(true);
+  },
+);
+
+test('the owner of a backlog gets all its jobs soon after its return, and none has failed', async () => {
+  const fixture = await crowded('unknown');
+  start(fixture);
+  await vi.advanceTimersByTimeAsync(40_000);
+  const owner = new WorkerFixture(fixture.backend, [OtherJob]);
+  start(owner, { concurrency: 50 });
+  expect(await within(90, () => owner.begun.length === BACKLOG)).toBe(true);
+});
+
+test('a worker does not keep the jobs of its own that it has fetched with a backlog', async () => {
+  const fixture = await crowded('unknown', 300);
+  const own = Array.from({ length: 50 }, () => new LabelledJob('own'));
+  await fixture.queue.pushMany(own, { queue: 'low' });
+  fixture.handler = () => pause(10_000);
+  start(fixture);
+  expect(await within(15, () => fixture.begun.length > 0)).toBe(true);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(await fixture.backend.count('low')).toMatchObject({ ready: 49, reserved: 1 });
+});
+
+test('a deferred job keeps its delay while the worker keeps up', async () => {
+  const fixture = await crowded('deferring', 5);
+  start(fixture);
+  await vi.advanceTimersByTimeAsync(30_000);
+  const delays = fixture.backend.settlements.map(({ settlement }) => settlement.delaySeconds);
+  expect(new Set(delays)).toEqual(new Set([1]));
+});
