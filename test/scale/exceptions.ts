@@ -53,7 +53,9 @@ export const NOT_RUN: Record<string, string[]> = {
     'sampleJobs',
     'unlockedJobs',
     'jobVersions',
-    'inboxPolicies',
+    'policies',
+    'sequences',
+    'serverId',
   ],
   'It lists or counts jobs for an operator, or for the getters of the BullMQ classes.': [
     'browseReady',

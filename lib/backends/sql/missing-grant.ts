@@ -12,11 +12,15 @@ export function missingGrantOf(error: unknown): string | null {
   // PostgreSQL may deny a whole schema. Only a migration, whose statements are not recorded, needs more than its usage.
   const schema = /for schema (\S+)$/.exec(error.message)?.[1];
   if (schema !== undefined) return sql === '' ? null : `usage on schema ${schema}`;
-  // MySQL names the user and the database first.
-  const table = error.message.match(TABLE)?.at(-1);
+  const table = tableNamedIn(error.message);
   if (table === undefined || table === 'schema') return null;
   const permissions = error.message.match(PERMISSION) ?? permissionsFor(sql, table);
   return permissions.length === 0 ? null : `${permissions.join(', ').toLowerCase()} on ${table}`;
+}
+
+/** MySQL names the user and the database first, and PostgreSQL a policy. */
+export function tableNamedIn(message: string): string | undefined {
+  return message.match(TABLE)?.at(-1);
 }
 
 /** PostgreSQL names only the table, so this returns what the statement does with it. */

@@ -214,3 +214,31 @@ select jobs.due_at - kinetis_group_timed() - kinetis_now()
 from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
 where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name and group_state + 0 = 1
 limit 1
+
+-- name: queueTables
+-- PostgreSQL's tables, by their names after the prefix. `relation` is null for one that is missing.
+(
+  values
+    ('jobs', to_regclass('kinetis_queue_jobs')), ('failed_jobs', to_regclass('kinetis_queue_failed_jobs')),
+    ('paused_queues', to_regclass('kinetis_queue_paused_queues')), ('schema', to_regclass('kinetis_queue_schema')),
+    ('state_records', to_regclass('kinetis_queue_state_records')), ('groups', to_regclass('kinetis_queue_groups')),
+    ('group_arrivals', to_regclass('kinetis_queue_group_arrivals')), ('inbox', to_regclass('kinetis_queue_inbox'))
+) as tables (table_name, relation)
+
+-- name: serverId
+-- Identifies a database of PostgreSQL until its server restarts. It begins with the database's name. A copy that has taken that name
+-- has another oid. No setting of a session changes how these values are written.
+concat_ws(' ',
+  encode(convert_to(current_database(), current_setting('server_encoding')), 'hex'),
+  extract(epoch from pg_postmaster_start_time())::numeric, current_setting('port'),
+  (select oid from pg_database where datname = current_database())
+)
+
+-- name: pollFacts
+-- The columns of PostgreSQL's polls that table-guard.ts watches. `policies` is null unless row-level security applies to this user.
+(select @include serverId) as server,
+(
+  select string_agg(concat(table_name, (select string_agg(xmin::text, ',' order by oid) from pg_policy where polrelid = relation)), ' ')
+  from @include queueTables
+  where row_security_active(relation)
+) as policies

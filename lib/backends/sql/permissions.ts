@@ -41,6 +41,15 @@ export type Permission = {
 /** An expression for a random name. With a fixed one, two probes would wait for each other. */
 const RANDOM_NAME = { postgresql: 'md5(random()::text)', mysql: 'uuid()', sqlite: 'hex(randomblob(16))' };
 
+/** The values of a test row, with an expression for a random name. */
+const TEST_ROWS = {
+  jobs: (name: string) => `${name}, 'kinetis-probe', 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, '{}'`,
+  failed_jobs: (name: string) => `${name}, 'kinetis-probe', '{}', '', '', '', 0`,
+  group_arrivals: (name: string) => `'kinetis-probe', ${name}`,
+  state_records: (name: string) => `'kinetis-probe', ${name}, '', 0, '{}'`,
+  inbox: () => `'kinetis-probe'`,
+};
+
 export function tableName({ tables, name }: SqlDialect, table: Table): string {
   return withTableNames(DEFAULT_TABLE_PREFIX + table, quotedSchema(tables, name));
 }
@@ -69,13 +78,8 @@ export function statementFor(dialect: SqlDialect, [action, table]: Permission): 
 }
 
 /** The caller must roll it back. */
-export function insertOfOneRow(dialect: SqlDialect, table: 'jobs' | 'state_records'): string {
-  const name = RANDOM_NAME[dialect.name];
-  const values = {
-    jobs: `${name}, 'kinetis-probe', 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, '{}'`,
-    state_records: `'kinetis-probe', ${name}, '', 0, '{}'`,
-  };
-  return `${insertInto(dialect, table, COLUMNS[table].insert[0])} values (${values[table]})`;
+export function insertOfOneRow(dialect: SqlDialect, table: keyof typeof TEST_ROWS): string {
+  return `${insertInto(dialect, table, COLUMNS[table].insert[0])} values (${TEST_ROWS[table](RANDOM_NAME[dialect.name])})`;
 }
 
 function insertInto(dialect: SqlDialect, table: Table, columns: string): string {

@@ -5,9 +5,9 @@ import {
   ServerRefused,
   UnserializableJobException,
 } from '../../contract/index.js';
-import { isReadOnly, type SqlFailure } from './dialects/driver-errors.js';
+import { isReadOnly, isRowSecurity, type SqlFailure } from './dialects/driver-errors.js';
 import { AcquireFailed } from './executor/sql-executor.js';
-import { missingGrantOf } from './missing-grant.js';
+import { missingGrantOf, tableNamedIn } from './missing-grant.js';
 
 /** A statement was sent and failed. The cause is the driver's error. */
 export class StatementFailed extends Error {
@@ -87,9 +87,10 @@ export function translateError(error: unknown, action: string): unknown {
 }
 
 function grantHintFor(cause: unknown): string {
-  // PostgreSQL uses the same code for a missing grant, and translates its messages.
-  if (Object(cause).routine === 'ExecWithCheckOptions')
-    return "The table's row-level security rejected the row. Give that user a policy that accepts it.";
+  if (isRowSecurity(cause)) {
+    const table = tableNamedIn(Object(cause).message) ?? 'the table';
+    return `The row-level security of ${table} rejected the row. Give that user a policy that accepts it.`;
+  }
   const grant = missingGrantOf(cause);
   if (grant === null) return 'Grant the permissions that docs/backends/sql.md lists.';
   return `Grant ${grant} to that user. docs/backends/sql.md lists the permissions of each role.`;

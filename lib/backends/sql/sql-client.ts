@@ -13,6 +13,7 @@ import {
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { Blocked, failedAs, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
+import { type Purpose, TableGuard } from './table-guard.js';
 import { afterReadyEvents, eventLoopTurn, retryWhileLocked } from './waits.js';
 
 export const LONGEST_LOCK_WAIT_MS = 5_000;
@@ -21,7 +22,9 @@ const UNUSED_CLOSE_MS = 200;
 
 export type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
 
-interface WorkOptions extends Partial<SessionOptions> {
+export interface WorkOptions extends Partial<SessionOptions> {
+  /** Set for work that adds or leases jobs, which the `TableGuard` may reject. */
+  readonly purpose?: Purpose | undefined;
   /** Replaces the limit that fits the shortest lease, for work that no lease depends on. */
   readonly longestLockWaitMs?: number;
 }
@@ -39,6 +42,7 @@ interface Timeouts {
 export class SqlClient {
   /** What this process has tried. It shows the check of the server that the account is not meant to be a viewer's. */
   readonly usage = { pushedAt: -Infinity, hasReserved: false };
+  readonly guard: TableGuard;
   readonly #source: DatabaseSource;
   readonly acquireTimeoutMs: number;
   #longestLockWaitMs: number;
@@ -50,7 +54,8 @@ export class SqlClient {
   #isUsed = false;
   #isClosed = false;
 
-  constructor(source: DatabaseSource, timeouts: Timeouts) {
+  constructor(source: DatabaseSource, timeouts: Timeouts, warn = (_message: string): void => undefined) {
+    this.guard = new TableGuard(warn);
     this.#source = source;
     this.acquireTimeoutMs = timeouts.acquireTimeoutMs;
     this.#longestLockWaitMs = timeouts.longestLockWaitMs ?? LONGEST_LOCK_WAIT_MS;
@@ -80,7 +85,11 @@ export class SqlClient {
   }
 
   /** Work that meets a lock was not applied, so it is repeated until `longestLockWaitMs` is over. */
-  async session<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
+  session<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
+    return this.#session(this.guard.around(work, options?.purpose), options);
+  }
+
+  async #session<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
     await eventLoopTurn();
     const database = await this.database();
     try {
@@ -104,10 +113,11 @@ export class SqlClient {
   }
 
   /** Like `session()`, but rejects with `Blocked` instead of waiting for a lock. */
-  async sessionUnlessBlocked<T>(work: Work<T>, options?: Partial<SessionOptions>): Promise<T> {
-    const result = await this.session(async (session, dialect) => {
+  async sessionUnlessBlocked<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
+    const guarded = this.guard.around(work, options?.purpose);
+    const result = await this.#session(async (session, dialect) => {
       try {
-        return await work(session, dialect);
+        return await guarded(session, dialect);
       } catch (error) {
         // SQLite locks the whole file, so no other request could run meanwhile.
         if (dialect.name === 'sqlite' || dialect.classify(error) !== 'locked') throw error;

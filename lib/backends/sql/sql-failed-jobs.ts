@@ -62,7 +62,7 @@ export class SqlFailedJobs {
   async retry(id: string, serial?: number): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
     if (await this.#retries.add({ id, serial })) return 'retried';
-    const batch = await this.#run((session, dialect) => dialect.retryOneFailed(session, id, serial));
+    const batch = await this.#run((session, dialect) => dialect.retryOneFailed(session, id, serial), 'push');
     const [queue] = batch.queues;
     if (queue === undefined) return batch.duplicates === 1 ? 'duplicate' : 'missing';
     this.#notifications.notify(queue);
@@ -77,7 +77,7 @@ export class SqlFailedJobs {
       const range = { after, last, limit: FAILED_BATCH_SIZE };
       const seqs = seqsOf(await this.#read(...ofQueue('oldestFailed', queue, range)));
       if (seqs.length === 0) break;
-      const batch = await this.#run((session, dialect) => dialect.retryFailed(session, seqs));
+      const batch = await this.#run((session, dialect) => dialect.retryFailed(session, seqs), 'push');
       for (const name of new Set(batch.queues)) this.#notifications.notify(name);
       for (const id of batch.ids) onRetried?.(id);
       counts.retried += batch.ids.length;
@@ -141,7 +141,10 @@ export class SqlFailedJobs {
   async #retryRows(rows: readonly SqlRow[]): Promise<string[]> {
     const seqs = seqsOf(rows.filter((row) => row['unique_key'] === null));
     if (seqs.length === 0) return [];
-    const batch = await this.#run((session, dialect) => dialect.retryFailed(session, seqs, isAmong(rows)));
+    const batch = await this.#run(
+      (session, dialect) => dialect.retryFailed(session, seqs, isAmong(rows)),
+      'push',
+    );
     for (const queue of new Set(batch.queues)) this.#notifications.notify(queue);
     return batch.ids;
   }
@@ -162,8 +165,8 @@ export class SqlFailedJobs {
     return translated('failed jobs', deleting.catch(noneIfForbidden));
   }
 
-  #run<T>(work: Work<T>): Promise<T> {
-    return translated('failed jobs', this.#client.session(work));
+  #run<T>(work: Work<T>, purpose?: 'push'): Promise<T> {
+    return translated('failed jobs', this.#client.session(work, { purpose }));
   }
 
   #read(statement: CommonName, values?: Values): Promise<readonly SqlRow[]> {

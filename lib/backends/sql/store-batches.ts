@@ -40,6 +40,7 @@ export class StoreBatches {
           const options = wasBlocked ? { ...notifying, lockWaitMs: 1 } : notifying;
           return client.sessionUnlessBlocked((session, dialect) => dialect.insert(session, jobs, options), {
             acquireTimeoutMs: timeoutMs,
+            purpose: 'push',
           });
         });
         let next = 0;

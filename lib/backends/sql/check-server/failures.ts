@@ -1,6 +1,6 @@
 // Describes the errors that the probe meets, without a host or a user.
 import type { ProbeResult } from '../../../contract/index.js';
-import { isReadOnly } from '../dialects/driver-errors.js';
+import { isReadOnly, isRowSecurity } from '../dialects/driver-errors.js';
 import { AcquireFailed } from '../executor/sql-executor.js';
 import { failedAs, StatementFailed } from '../server-errors.js';
 
@@ -52,7 +52,7 @@ export function resultOfFailure(error: unknown, requests: string, only?: 'test-r
 
 /** Whether a constraint, a trigger or PostgreSQL's row-level security has rejected the values of a row. */
 export function rejectsRow(error: unknown): boolean {
-  const isPolicy = failedAs(error, 'forbidden') && Object(error.cause).routine === 'ExecWithCheckOptions';
+  const isPolicy = failedAs(error, 'forbidden') && isRowSecurity(error.cause);
   return isPolicy || failedAs(error, 'invalid');
 }
 

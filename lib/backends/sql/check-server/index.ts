@@ -107,7 +107,7 @@ class ServerCheck {
     const { inspector } = this;
     const read = await this.#tryAll([...this.#tables].map((table) => ['select', table]));
     if (read.status === 'rejecting' || hasFailed(read)) return { read };
-    const write = await this.#tryWrites();
+    const write = await this.#withSilentFault(await this.#tryWrites());
     // An error of a catalog says nothing about pushes.
     const transactions = await inspector
       .transactions?.()
@@ -127,6 +127,15 @@ class ServerCheck {
     if (!mayBeAdministrator || !(await this.inspector.isReadOnlyForOthers?.())) return result;
     const message = 'is read-only (read_only = ON), so only administrators such as this account can write';
     return { status: 'rejecting', message, mend: MAKE_WRITABLE };
+  }
+
+  /** A sequence or a policy also explains a rejected test row. An error of a catalog says nothing about pushes. */
+  async #withSilentFault(write: ProbeResult): Promise<ProbeResult> {
+    if (hasFailed(write) || (write.status === 'rejecting' && !write.only)) return write;
+    const found = await this.inspector
+      .findSilentFault?.([...this.#tables], this.#required)
+      .catch(() => undefined);
+    return found ?? write;
   }
 
   /** Returns the first result that is a failure or slow, and otherwise the longest time. */

@@ -29,6 +29,8 @@ export interface Inspector {
   attempt(sql: string): Promise<ProbeResult>;
   /** Says who holds the lock that a statement on this table has met. */
   holderOf(table: Table): Promise<Lock>;
+  /** Finds what keeps jobs from being stored or seen without failing the probe's statements. `needed` are among the `tables`. */
+  findSilentFault?(tables: readonly Table[], needed: readonly Table[]): Promise<ProbeResult | undefined>;
   /** Finds a lock that holds up workers, although the probe's own statements have passed. */
   findLock?(tables: readonly Table[]): Promise<FoundLock>;
   transactions?(): Promise<Pick<ServerReport, 'oldestTransaction' | 'note'>>;

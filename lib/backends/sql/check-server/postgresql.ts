@@ -5,6 +5,8 @@ import type { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import { all, first, isTrue } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { type Table, tableName } from '../permissions.js';
+import { checkRowSecurity, summaryOf } from '../row-security.js';
+import { checkSequences, describeBehind, tablesBehind } from '../sequences.js';
 import {
   describeConnection,
   FETCH_SECONDS,
@@ -58,6 +60,35 @@ export class PostgresqlInspector implements Inspector {
     if (!holder)
       return { message: 'Its holder was not found', mend: 'if this continues, look in `pg_locks`' };
     return { message: `It is held by ${describeConnection(holder)}`, mend: mendFor(holder) };
+  }
+
+  async findSilentFault(
+    tables: readonly Table[],
+    needed: readonly Table[],
+  ): Promise<ProbeResult | undefined> {
+    const { dialect } = this;
+    const behind = tablesBehind(
+      await this.onSession((session) => checkSequences(session, dialect, { repairs: false })),
+    );
+    if (behind.length > 0) {
+      const { message, mend } = describeBehind(dialect, behind);
+      return { status: 'rejecting', message: `has ${message}`, mend };
+    }
+    // The inbox has a finding of its own.
+    const findings = (await this.onSession((session) => checkRowSecurity(session, dialect))).filter(
+      ({ topic, level }) => level !== 'ok' && topic !== 'inbox' && tables.includes(topic),
+    );
+    if (findings.length === 0) return undefined;
+    const { message, mend } = summaryOf(findings);
+    const isProblem = findings.some(
+      ({ topic, level }) => level === 'problem' && (topic === 'schema' || needed.includes(topic)),
+    );
+    return {
+      status: 'rejecting',
+      message: `restricts this account. The ${message}`,
+      mend,
+      ...(!isProblem && { only: 'test-row' }),
+    };
   }
 
   /** The server does not say how old a lock is, so only one that is in two samples counts. */

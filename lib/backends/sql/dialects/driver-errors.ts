@@ -157,6 +157,15 @@ export function isReadOnly(error: unknown): boolean {
   return code === '25006' || READ_ONLY.includes(errno);
 }
 
+/**
+ * Whether row-level security rejected a statement. PostgreSQL uses the same code for a missing grant, and translates its messages.
+ * An error in the application's transaction has only the message.
+ */
+export function isRowSecurity(error: unknown): boolean {
+  const { code, routine, message } = Object(error);
+  return code === '42501' && (routine === 'ExecWithCheckOptions' || /row-level security/.test(message));
+}
+
 /** Returns the exception for an error that only a change of the server's settings can fix, or else null. */
 export function asConfigurationError(error: unknown): QueueConfigurationException | null {
   if (!isServerError(error)) return null;

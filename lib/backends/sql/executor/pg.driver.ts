@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-errors.js';
+import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { PlannedSizes } from './pg-plans.js';
 import type { ServerProtocol } from './server.executor.js';
@@ -45,6 +46,9 @@ const TYPES = { getTypeParser: (oid: number) => PARSERS.get(oid) ?? asText };
 
 /** For each connection behind a pooler, the SQL that corrects its settings in a transaction. It may be empty. */
 const pooledCorrections = new WeakMap<object, string>();
+
+/** For each connection, the identity of its database. */
+const servers = new WeakMap<object, unknown>();
 
 /** The queue has a bounded set of statements. Any beyond this many are sent without a name. */
 const MAX_NAMES = 500;
@@ -105,9 +109,12 @@ export function pgProtocol(
     begin,
     // It takes one request, and a second one if any setting must change.
     async setUp(raw) {
-      const corrections = await correctSettings(pgStatements(raw), Reflect.get(raw, 'processID'));
+      const [found = {}] = await pgStatements(raw).all(READ);
+      servers.set(raw, found['server']);
+      const corrections = await correctSettings(pgStatements(raw), found, Reflect.get(raw, 'processID'));
       if (corrections !== null) pooledCorrections.set(raw, corrections);
     },
+    serverOf: (raw) => servers.get(raw),
     async refreshPlans(raw) {
       if (!prepare) return;
       const statements = this.statements(raw, () => false);
@@ -196,14 +203,13 @@ const SETTINGS: readonly (readonly [name: string, value: string, accepted: RegEx
   ['exit_on_error', 'off', /^off$/],
 ];
 
-const READ = `select pg_backend_pid() as pid, ${SETTINGS.map(([name]) => `current_setting('${name}') as ${name}`).join(', ')}`;
+const READ = `select pg_backend_pid() as pid, (${POSTGRESQL_STATEMENTS.serverId.sql}) as server, ${SETTINGS.map(([name]) => `current_setting('${name}') as ${name}`).join(', ')}`;
 
 /**
  * Corrects the settings of a new connection. A pooler makes up the process id of the login, and may share the session with
  * the application. Such a session is left as it is, and the result is the SQL that corrects one transaction.
  */
-async function correctSettings({ all, run }: Statements, processId: unknown): Promise<string | null> {
-  const [row = {}] = await all(READ);
+async function correctSettings({ run }: Statements, row: SqlRow, processId: unknown): Promise<string | null> {
   const wrong = SETTINGS.filter(([name, , accepted]) => !accepted.test(String(row[name])));
   const setFor = (scope: string): string =>
     wrong.map(([name, value]) => `set ${scope} ${name} = '${value}'`).join('; ');

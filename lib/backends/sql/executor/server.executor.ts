@@ -15,6 +15,8 @@ export interface ServerProtocol {
    * it was made. A queue can grow from empty to a million jobs in seconds, and the server's statistics follow a minute later.
    */
   refreshPlans?(raw: object): Promise<void>;
+  /** Returns the identity of the database that `setUp()` has found. */
+  serverOf?(raw: object): unknown;
   statements(raw: object, isInTransaction: () => boolean): Statements;
   /** Whether a connection must be replaced after this error. */
   endsConnection(error: unknown): boolean;
@@ -86,7 +88,9 @@ export function serverExecutor(
           : acquireLive(acquireTimeoutMs));
         const { statements, end } = guard(connection.raw, protocol, commandTimeoutMs);
         try {
-          return await work(withTransactions(statements, protocol.begin));
+          return await work(
+            withTransactions(statements, protocol.begin, protocol.serverOf?.(connection.raw)),
+          );
         } catch (error) {
           if (!(error instanceof TransactionExpired) || attempt === MAX_ATTEMPTS) throw error;
         } finally {

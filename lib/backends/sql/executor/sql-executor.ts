@@ -8,6 +8,8 @@ export type SqlRow = { readonly [column: string]: unknown };
 
 /** Statements on one connection. Values are bound, and never written into the text. */
 export interface SqlSession {
+  /** On a connection of the queue to PostgreSQL, the identity of the database at the login. */
+  readonly server?: unknown;
   /** Runs a statement and returns the number of rows that it changed. */
   run(sql: string, values?: readonly SqlValue[]): Promise<number>;
   all(sql: string, values?: readonly SqlValue[]): Promise<readonly SqlRow[]>;
@@ -101,9 +103,14 @@ export function cannotConnect(cause: unknown): AcquireFailed {
 export type Statements = Pick<SqlSession, 'run' | 'all' | 'runBulk'>;
 
 /** Returns a session whose `atomically()` opens a transaction. No one else may use the connection meanwhile. */
-export function withTransactions({ run, all, runBulk }: Statements, begin: string): SqlSession {
+export function withTransactions(
+  { run, all, runBulk }: Statements,
+  begin: string,
+  server?: unknown,
+): SqlSession {
   let isOpen = false;
   return {
+    server,
     run,
     all,
     runBulk,

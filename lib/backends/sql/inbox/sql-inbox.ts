@@ -15,6 +15,7 @@ import {
 } from '../../../contract/index.js';
 import { within } from '../../../internal/deadline.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
+import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, run, textList, type Values } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -23,11 +24,11 @@ import { numberOrNull, textOrNull } from '../groups/group-row.js';
 import { printable } from '../job-row.js';
 import type { Notifications } from '../notifications.js';
 import { translated } from '../server-errors.js';
+import { checkRowSecurity } from '../row-security.js';
 import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
 import { bodyOfFailedRow, LARGE_ROW_VERSION, OVERSIZED_ROW_VERSION } from './failed-rows.js';
-import { checkRowSecurity } from './row-security.js';
 
 /** What the trigger of migration 4 notifies. No queue can have this name. */
 const NOTIFICATION = ':inbox';
@@ -97,17 +98,19 @@ export class SqlInbox implements InboxTable {
     decide: (rows: readonly InboxRow[], transaction: unknown) => Promise<readonly Outcome[]>,
   ): Promise<readonly Outcome[]> {
     const { commandTimeoutMs } = this.#settings;
-    const taking = this.#client.sessionUnlessBlocked((outside, dialect) =>
-      inLockingTransaction(outside, dialect, commandTimeoutMs, async (session) => {
-        const rows = await lockPrefix(session, dialect, listed);
-        const transaction = new OwnTransaction(this.#client, session);
-        // SQLite has no timeout for an idle transaction.
-        const outcomes = await within(commandTimeoutMs, decide(rows, transaction)).finally(() =>
-          transaction.end(),
-        );
-        await this.#apply(session, dialect, outcomes);
-        return { outcomes, transaction };
-      }),
+    const taking = this.#client.sessionUnlessBlocked(
+      (outside, dialect) =>
+        inLockingTransaction(outside, dialect, commandTimeoutMs, async (session) => {
+          const rows = await lockPrefix(session, dialect, listed);
+          const transaction = new OwnTransaction(this.#client, session);
+          // SQLite has no timeout for an idle transaction.
+          const outcomes = await within(commandTimeoutMs, decide(rows, transaction)).finally(() =>
+            transaction.end(),
+          );
+          await this.#apply(session, dialect, outcomes);
+          return { outcomes, transaction };
+        }),
+      { purpose: 'push' },
     );
     const { outcomes, transaction } = await translated(ACTION, taking);
     for (const callback of transaction.afterCommit) callback();
@@ -136,7 +139,7 @@ export class SqlInbox implements InboxTable {
   }
 
   checkRowSecurity(): Promise<Finding | null> {
-    return this.#run(checkRowSecurity);
+    return this.#run(rowSecurityOf);
   }
 
   async count(): Promise<InboxCounts[]> {
@@ -205,7 +208,7 @@ async function lockPrefix(
 async function removeAll(session: SqlSession, dialect: SqlDialect, rows: readonly InboxRow[]): Promise<void> {
   if (rows.length === 0 || (await run(session, dialect.inboxSql.removeRows, idList(rows))) >= rows.length)
     return;
-  const security = await checkRowSecurity(session, dialect);
+  const security = await rowSecurityOf(session, dialect);
   const reason =
     security === null || security.level === 'ok'
       ? 'Look for a trigger or a rule on its table that skips deletions'
@@ -312,4 +315,11 @@ function inboxRowOf(row: SqlRow): InboxRow {
       onDuplicate: textOrNull(row['policy']),
     },
   };
+}
+
+async function rowSecurityOf(session: SqlSession, dialect: SqlDialect): Promise<Finding | null> {
+  const findings =
+    dialect instanceof PostgresqlDialect ? await checkRowSecurity(session, dialect, 'inbox') : [];
+  const [found] = findings;
+  return found ? { topic: found.topic, level: found.level, message: found.message, mend: found.mend } : null;
 }

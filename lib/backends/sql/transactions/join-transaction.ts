@@ -75,7 +75,11 @@ export async function storeInTransaction(
   const lockWaitMs = Math.ceil(settings.commandTimeoutMs);
   try {
     const stored = await joinTransaction(client, transaction, (session, dialect, caller) =>
-      dialect.insert(session, jobs, caller === undefined ? { notify } : { notify, lockWaitMs, caller }),
+      caller === undefined
+        ? dialect.insert(session, jobs, { notify })
+        : client.guard.aroundJoined(dialect, caller, () =>
+            dialect.insert(session, jobs, { notify, lockWaitMs, caller }),
+          ),
     );
     transaction.onCommit?.(onCommit);
     return stored.map((applied) => ({ status: applied ? 'applied' : 'duplicate' }));
@@ -188,6 +192,7 @@ async function runJoined<T>(
     const qualified = qualifierOf(dialect.tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
     const result = await work(sessionOf(checked.statements, qualified), dialect, {
       id: transaction.id ?? {},
+      server: checked.id,
       outside: (read) =>
         client.session(read, { acquireTimeoutMs: Math.min(client.acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
       asciiOnly: dialect.asciiOnly || checked.asciiOnly === true,

@@ -1,15 +1,11 @@
 import { randomText } from '../../../internal/random.js';
 import { classifyPostgresql } from '../dialects/driver-errors.js';
 import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
+import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import { type AdaptedTransaction, has, invalidTransaction, notInTransaction } from './client-adapters.js';
 import { asPostgresqlValue, type CheckedSession, readFacts } from './portable-session.js';
 
-/** The start time and the port identify the server. No setting of a session changes how these values are written. */
-export const POSTGRESQL_FACTS = `select 1 as one,
-  concat_ws(' ',
-    encode(convert_to(current_database(), current_setting('server_encoding')), 'hex'),
-    extract(epoch from pg_postmaster_start_time())::numeric, current_setting('port')
-  ) as id,
+export const POSTGRESQL_FACTS = `select 1 as one, (${POSTGRESQL_STATEMENTS.serverId.sql}) as id,
   encode(convert_to(current_user, current_setting('server_encoding')), 'hex') as role,
   current_setting('transaction_isolation') as isolation, current_setting('client_encoding') as encoding,
   current_setting('array_nulls') as nulls,

@@ -181,16 +181,44 @@ where granted
 order by coalesce(pid in (select pid from locks where not granted), false), xact_start nulls first
 limit 200;
 
--- name: inboxPolicies
--- Returns a row for each policy of the inbox, or one without a name if it has none. Without row-level security, it returns nothing.
+-- name: policies
+-- Returns a row for each policy of the tables with row-level security, or one without a name for a table that has none.
 -- is_active: it applies to this user. command: r (select), a (insert), w (update), d (delete) or * (all).
 select
-  current_user::text as user_name, row_security_active(inbox.oid) as is_active,
-  has_table_privilege(inbox.oid, 'delete') as may_delete, polname::text as name, polcmd::text as command,
+  table_name, current_user::text as user_name, row_security_active(relation) as is_active,
+  has_any_column_privilege(relation, 'select') as may_select, has_any_column_privilege(relation, 'insert') as may_insert,
+  has_any_column_privilege(relation, 'update') as may_update, has_table_privilege(relation, 'delete') as may_delete,
+  polname::text as name, polcmd::text as command,
   polpermissive as is_permissive, pg_get_expr(polqual, polrelid) as condition, pg_get_expr(polwithcheck, polrelid) as new_row_condition,
   exists (
     select from unnest(polroles) as role where case when role = 0 then true else pg_has_role(role, 'usage') end
-  ) as is_for_user
-from pg_class as inbox left join pg_policy on polrelid = inbox.oid
-where inbox.oid = to_regclass('kinetis_queue_inbox') and relrowsecurity
-order by polname;
+  ) as is_for_user,
+  exists (
+    select from pg_depend where classid = 'pg_policy'::regclass and objid = pg_policy.oid and refobjid = relation and refobjsubid > 0
+  ) as reads_row
+from @include queueTables join pg_class on pg_class.oid = relation left join pg_policy on polrelid = relation
+where relrowsecurity
+order by table_name, polname;
+
+-- name: serverId
+-- The checks of a new connection and of the application's transaction include this.
+select @include serverId;
+
+-- name: sequences
+-- Returns the quoted name of each table's sequence, and what this user may do with both. With a cache, the values of a sequence
+-- are not in order, so one of them shows nothing.
+select
+  table_name, seqrelid::regclass::text as name, @include serverId as server,
+  has_sequence_privilege(seqrelid, 'select') as may_read,
+  has_sequence_privilege(seqrelid, 'usage, update') and seqcache = 1 and may_write as may_use,
+  has_sequence_privilege(seqrelid, 'update') and may_write as may_advance,
+  has_column_privilege(relation, attnum, 'select') as may_read_rows,
+  has_table_privilege(relation, 'insert') and seqcache = 1 and may_write as may_insert,
+  has_table_privilege(relation, 'select') and has_table_privilege(relation, 'insert')
+  and has_any_column_privilege(relation, 'update') and has_table_privilege(relation, 'delete') and may_write as may_move
+from @include queueTables
+cross join (select current_setting('transaction_read_only') = 'off' as may_write) as session
+join pg_attribute on attrelid = relation and attname = case when table_name = 'inbox' then 'id' else 'seq' end
+join pg_depend on refclassid = 'pg_class'::regclass and refobjid = relation and refobjsubid = attnum and classid = refclassid
+join pg_sequence on seqrelid = objid
+order by table_name;

@@ -40,6 +40,7 @@ select 1 as locked from kinetis_queue_groups where group_name = '' and queue = :
 -- A variant for MySQL reports whether the queue is locked. On PostgreSQL, that would be a write.
 -- The orders make the planner use the indexes. The redundant ranges are explained in PostgreSQL's `reserve`.
 select
+  /*if postgresql: @include pollFacts, */
   kinetis_now() as now, own.due_at, own.turn, own.full_at, own.paused_until, own.last_turn, own.limits,
   saved.limits as saved_limits, saved.turn as saved_turn, saved.full_at as saved_full_at,
   saved.paused_until as saved_paused_until, overrides.limits as override_limits, overrides.full_at as override_full_at,
