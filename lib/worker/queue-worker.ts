@@ -97,13 +97,7 @@ export class QueueWorker {
     // Each queue with limits listens to both, and each poll that waits listens to the first.
     setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
     this.#slots = new Slots(backend, options);
-    this.#chunks = new Chunks(dependencies, options, this.#slots, {
-      run: (delivery) => this.#deliver(delivery).catch(this.#context.onInternalError),
-      requeue: this.#requeueUnstarted,
-      requeueWaiting: async (reason, matches) => this.#waiting?.requeue(reason, matches),
-      restartFetching: async () => this.#fetchLoop?.restart(() => this.#setPrefetch()),
-      inOwnContext: (work, members) => this.#inContextOf(members, work),
-    });
+    this.#chunks = this.#createChunks(dependencies);
     const held = (): readonly Delivery[] => this.#slots.all().concat(this.#unstarted());
     this.#watchdog = new Watchdog(held, log);
     const redeliveries = new Redeliveries(held);
@@ -270,6 +264,16 @@ export class QueueWorker {
    */
   forceStop(): Promise<void> {
     return (this.#forcedStop ??= this.#force());
+  }
+
+  #createChunks(dependencies: WorkerDependencies): Chunks {
+    return new Chunks(dependencies, this.#options, this.#slots, {
+      run: (delivery) => this.#deliver(delivery).catch(this.#context.onInternalError),
+      requeue: this.#requeueUnstarted,
+      requeueWaiting: async (reason, matches) => this.#waiting?.requeue(reason, matches),
+      restartFetching: async () => this.#fetchLoop?.restart(() => this.#setPrefetch()),
+      inOwnContext: (work, members) => this.#inContextOf(members, work),
+    });
   }
 
   /** The jobs that wait for a slot or for their chunk to fill. */
