@@ -71,7 +71,7 @@ const signalCommand = command({
     if (sent) terminal.print(`${job.id}: signal sent`);
     else
       terminal.note(
-        `The signal was not sent, because ${isKnown ? 'the job has finished' : 'there is no such job'}.`,
+        `The signal was not sent, because ${isKnown ? 'the job has finished or is stopping, or its wait for this signal is over' : 'there is no such job'}.`,
       );
     return sent ? 0 : 1;
   },

@@ -100,7 +100,10 @@ export async function makeAttempts(
     const isUncertain = session.journal.uncertain.has(stepKeyOf(step)) || undefined;
     step = { ...step, until: undefined, blockedAt: undefined, isUncertain };
     if (work.hasUndo) await recordStart(session, step);
-    step = await session.store(await attempt(session, runner, work, step));
+    const outcome = await attempt(session, runner, work, step);
+    const mayWinRace = work.type === 'run' && outcome.state !== 'waiting';
+    if (mayWinRace && session.signalWaits.mayHaveRival(outcome)) await runner.yieldToSignals(outcome);
+    step = await session.store(outcome);
     hasJustFailed = step.attempts !== attempts;
   }
   return step;

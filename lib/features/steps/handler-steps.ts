@@ -42,7 +42,6 @@ import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
 import { decryptStep, PURPOSES } from './encrypted-steps.js';
 import { RetryGate } from './retry-gate.js';
-import { openSignals } from './run-record.js';
 import { type Ending, Runner, type WaitEnd } from './runner.js';
 import { Interruption, type Session } from './session.js';
 import {
@@ -54,7 +53,7 @@ import {
   succeeded,
   valueOf,
 } from './stored-step.js';
-import { watchedThen } from './watched-promise.js';
+import { WatchedPromise } from './watched-promise.js';
 
 const MAX_STEPS = 1_000;
 /** How long the replay before the undos may be busy outside its steps, while an undo is still missing. */
@@ -106,8 +105,6 @@ export class HandlerSteps extends JobSteps {
   readonly #gate: RetryGate;
   readonly #names = new Set<string>();
   readonly #signalNames = new Set<string>();
-  /** The journal learns of a taken signal only after a write. */
-  readonly #taken = new Set<string>();
   /** While the job is undoing, the steps whose undos the replay has yet to reach. */
   readonly #missing: Set<string> | null;
   readonly #undos = new Map<string, Work>();
@@ -188,13 +185,14 @@ export class HandlerSteps extends JobSteps {
         throw new InvalidStepException(
           `${subject}: a job can wait for ${MAX_STEPS} names. Put ids in the signal's data.`,
         );
+      const { signalWaits, isUndoing } = this.#session;
+      if (!isUndoing) signalWaits.add(name, signals);
       return async (stored) => {
         const endOf = (now: number): number | undefined =>
           timeoutSeconds && now + Math.ceil(timeoutSeconds * 1_000);
-        const step = {
-          ...(stored ?? (await this.#begin({ name, type: 'signal', signals }, endOf))),
-          signals,
-        };
+        const begin = () =>
+          this.#begin({ name, type: 'signal', signals }, endOf).finally(signalWaits.beginning(name));
+        const step = { ...(stored ?? (await begin())), signals };
         return this.#waitOn(step, () => this.#takeSignal(step, sensitive) ?? this.#timeout(step, null));
       };
     });
@@ -278,7 +276,14 @@ export class HandlerSteps extends JobSteps {
         step = this.runner.block();
       }
     }
-    return watchedThen(step, (finished) => this.#valueOf(finished) as Value, onAwait);
+    const { signalWaits } = this.#session;
+    const pass = (finished: StoredStep): Value => {
+      signalWaits.notePassed(name);
+      return this.#valueOf(finished) as Value;
+    };
+    const promise = WatchedPromise.of(step, pass, onAwait);
+    if (onAwait) signalWaits.watch(name, promise);
+    return promise;
   }
 
   /** No step with an undo can have depended on such a step, whose outcome may lead the replay away from the undos. */
@@ -364,21 +369,14 @@ export class HandlerSteps extends JobSteps {
     return until <= this.#session.view.now ? { ...succeeded({ result }), finishedAt: until } : undefined;
   }
 
-  /** A signal that came after the timeout is left to the next wait, however late the job runs. */
-  #takeSignal(
-    { signals = [], until = Infinity, startedAt }: StoredStep,
-    isSensitive = false,
-  ): WaitEnd | undefined {
+  /** `signal()` decides whether a signal is in time. So the wait takes any that was accepted, however late the job runs. */
+  #takeSignal({ name: step, startedAt }: StoredStep, isSensitive = false): WaitEnd | undefined {
     const session = this.#session;
-    const unread = openSignals(session.view.value, session.journal.takenSignals);
-    const signal = unread.find(
-      ({ id, name, at }) => signals.includes(name) && at < until && !this.#taken.has(id),
-    );
+    const signal = session.signalWaits.take(step, session.view.value);
     if (signal === undefined) return undefined;
     const { id, name, at } = signal;
     const data = decryptResult(session.keyring, PURPOSES.signal(name), signal.data);
     const job = session.delivery.job.class;
-    this.#taken.add(id);
     try {
       const received = { name, data: valueOf(job, data) };
       const stored = storedResult(job, received.data === undefined ? { name } : received);

@@ -12,6 +12,7 @@
 // | ended      | is over, and its other messages are outdated   | none: the record expires                                    |
 //
 // When the job's status has an outcome, `stopped()` or `ended()` applies in any stage. `lingering()` also wakes a parked job.
+import { hash } from 'node:crypto';
 import * as v from 'valibot';
 import type { StoredResult } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
@@ -51,6 +52,9 @@ export interface StoredSignal {
   readonly data: StoredResult;
 }
 
+/** For each name of a signal, the time from which no wait would take it. It is Infinity for a name that stays open. */
+export type Cutoffs = ReadonlyMap<string, number>;
+
 /** What ends the wait of a parked job. */
 export interface Waits {
   readonly until: number;
@@ -82,6 +86,8 @@ export interface Run {
   readonly signals: readonly StoredSignal[];
   /** The hashes of the keys of all signals so far. */
   readonly keys: readonly string[];
+  /** The finite `Cutoffs`, by `cutoffKeyOf()`. A worker writes 0 before it ends a wait without a signal. */
+  readonly cutoffs?: Readonly<Record<string, number>> | undefined;
   /** By idempotency key. */
   readonly cursors?: Readonly<Record<string, StoredResult & Quoting>>;
   /** How many deliveries have left the cursors different from how they found them. */
@@ -185,6 +191,7 @@ export function copied(view: RunView, job: JobTemplate, deadlineAt: number): Run
 export interface Handover extends Pick<Run, 'waits' | 'pages' | 'hasUndos' | 'isUndoing'> {
   readonly lingerMs: number | undefined;
   readonly takenSignals: ReadonlySet<string>;
+  cutoffsIn(run: Run): Cutoffs;
 }
 
 /** Takes over a job whose message is about to be acked. */
@@ -213,9 +220,9 @@ export function parked(
   return wokenIfDue(next, now);
 }
 
-function handedOver(run: Run, { waits, lingerMs, takenSignals, ...others }: Handover): Run {
+function handedOver(run: Run, { waits, lingerMs, takenSignals, cutoffsIn, ...others }: Handover): Run {
   return {
-    ...run,
+    ...(withCutoffs(run, cutoffsIn(run)) ?? run),
     waits,
     lingerMs: Math.max(lingerMs ?? 0, run.lingerMs ?? 0),
     signals: openSignals(run, takenSignals),
@@ -223,15 +230,54 @@ function handedOver(run: Run, { waits, lingerMs, takenSignals, ...others }: Hand
   };
 }
 
-/** Whether the job can still use a signal, and has not had one with this key. */
-export function acceptsSignal(run: Run, key: string | undefined): boolean {
-  return stageOfRun(run) !== 'ended' && (key === undefined || !run.keys.includes(key));
+/** `late` lasts until the job waits for that name again. `stopping` is final, unless the job is retried. */
+export type SignalFate = 'accepted' | 'repeated' | 'late' | 'stopping';
+
+export function fateOfSignal(run: Run, name: string, key: string | undefined, now: number): SignalFate {
+  if (stageOfRun(run) === 'ended') return 'stopping';
+  if (key !== undefined && run.keys.includes(key)) return 'repeated';
+  // A retry pays the old undos first, and gets a new deadline.
+  if (run.isUndoing ? run.isRetried === undefined : run.job && !awaitsRetry(run) && run.deadlineAt <= now)
+    return 'stopping';
+  // A worker of version 0.6.0 parks the job without opening the names of its waits.
+  const isAwaited = run.waits?.signals.includes(name) && now < run.waits.until;
+  return isAwaited || now < cutoffOf(run, name) ? 'accepted' : 'late';
+}
+
+function cutoffOf(run: Run | null, name: string): number {
+  return run?.cutoffs?.[cutoffKeyOf(name)] ?? Infinity;
+}
+
+/** A record has no room for 1,000 names of full length. */
+function cutoffKeyOf(name: string): string {
+  return hash('sha256', name, 'base64url').slice(0, 12);
+}
+
+/** Whether the record would still accept a signal that no wait will take. */
+export function acceptsLateSignal(run: Run | null, cutoffs: Cutoffs): boolean {
+  return cutoffs.entries().some(([name, at]) => at === 0 && cutoffOf(run, name) > 0);
+}
+
+/** Other names keep their cutoffs, because the replay may not have reached their waits yet. */
+export function withCutoffs(run: Run, cutoffs: Cutoffs): Run | undefined {
+  const changes = [...cutoffs].filter(([name, at]) => cutoffOf(run, name) !== at);
+  if (changes.length === 0) return undefined;
+  const changed = Object.fromEntries(changes.map(([name, at]) => [cutoffKeyOf(name), at]));
+  return withCutoffsWhere({ ...run, cutoffs: { ...run.cutoffs, ...changed } }, Number.isFinite);
+}
+
+function withCutoffsWhere(run: Run, isKept: (at: number) => boolean): Run {
+  const kept = Object.entries(run.cutoffs ?? {}).filter(([, at]) => isKept(at));
+  return { ...run, cutoffs: kept.length > 0 ? Object.fromEntries(kept) : undefined };
 }
 
 /** A caller that cannot push the job makes the record due, so that a worker does. */
 export function signalled(run: Run, signal: StoredSignal, key: string | undefined, canPush: boolean): Run {
   const keys = key === undefined ? run.keys : [...run.keys, key].slice(-MAX_SIGNAL_KEYS);
-  const added = { ...run, signals: [...run.signals, signal], keys };
+  // The signal ends its wait, so that wait's timeout no longer closes any of its names.
+  const cutoff = cutoffOf(run, signal.name);
+  const opened = cutoff > signal.at ? withCutoffsWhere(run, (at) => at !== cutoff) : run;
+  const added = { ...opened, signals: [...run.signals, signal], keys };
   return !canPush && run.state === 'parked' ? { ...added, checkAt: signal.at } : wokenIfDue(added, signal.at);
 }
 
@@ -372,7 +418,7 @@ export function rejected(run: Run, rejection: string, now: number): Run {
   return wokenIfDue({ ...run, state: 'parked', waits }, now);
 }
 
-/** Keeps what a retry needs: the signals and the cursors. After undos, the keys of signals can be used again. */
+/** Keeps what a retry needs: the signals and the cursors. After undos, the keys and the names of signals can be used again. */
 export function stopped(
   run: Run | null,
   wake: string | undefined,
@@ -381,7 +427,7 @@ export function stopped(
 ): Run {
   return {
     ...newRun(Math.max(journal.deadlineAt ?? 0, now), wake),
-    ...(run && !journal.isUndoable && { keys: run.keys }),
+    ...(run && !journal.isUndoable && { keys: run.keys, cutoffs: run.cutoffs }),
     cursors: run?.cursors ?? {},
     signals: openSignals(run, journal.takenSignals),
     state: 'failed',
@@ -403,7 +449,7 @@ export function ended(run: Run | null, wake: string | undefined, hadPredecessor:
 /** This write decides a race with a retry, so it applies only to the version that the caller has `seen`. */
 export function forgetting({ value: run, record }: RunView, seen: RunView, pages: Extent): Run | undefined {
   return run && record?.version === seen.record?.version
-    ? { ...run, forgotten: pages, cursors: {} }
+    ? { ...run, forgotten: pages, cursors: {}, cutoffs: undefined }
     : undefined;
 }
 
@@ -436,7 +482,7 @@ export function retryRecorded(run: Run): Run {
 
 /** A retried job has paid its undos, and starts afresh. */
 export function roundStarted(run: Run): Run {
-  return { ...run, isUndoing: false, cursors: {} };
+  return { ...run, isUndoing: false, cursors: {}, cutoffs: undefined };
 }
 
 /** An operator retries only the undos. If the steps were forgotten meanwhile, the job still needs a delivery to end. */

@@ -20,6 +20,15 @@ interface Wait {
   resume(waitEnd: WaitEnd): void;
 }
 
+interface EndedWait {
+  readonly wait: Wait;
+  readonly waitEnd: WaitEnd;
+}
+
+function isSignalled({ waitEnd }: EndedWait): boolean {
+  return waitEnd.signal !== undefined;
+}
+
 /** Each is a new promise, so that a suspended handler can be collected. */
 export function never<T>(): Promise<T> {
   return new Promise(() => undefined);
@@ -46,6 +55,7 @@ export class Runner {
   #ending: Ending | undefined;
   #end: ((ending: Ending) => void) | undefined;
   #isScheduled = false;
+  #isClosing = false;
   #timer: NodeJS.Timeout | undefined;
   #activeAt = 0;
 
@@ -142,7 +152,16 @@ export class Runner {
     this.#unawaited.add(stepKeyOf(id));
     return () => {
       if (this.#unawaited.delete(stepKeyOf(id))) this.#schedule();
+      else if (this.#session.signalWaits.hasLost(id.name)) this.#noteActivity();
     };
+  }
+
+  /** Call it before the outcome of a `run` is stored. A rival whose signal was accepted in the meantime is stored first, and so wins. */
+  async yieldToSignals(step: StoredStep): Promise<void> {
+    await this.#session.signalWaits.allBegun();
+    if (this.#settled !== undefined) return;
+    await this.#session.closeWaits([step]);
+    if (this.#resume(this.#waitsThatAreOver().filter(isSignalled))) this.#noteActivity();
   }
 
   #rest(): void {
@@ -185,7 +204,9 @@ export class Runner {
   #hasStopped(): boolean {
     if (this.#settled !== undefined) return true;
     if (this.#halted !== undefined) return this.#hasPendingSteps();
-    const awaitsWait = [...this.#waits].some(({ step }) => !this.#unawaited.has(stepKeyOf(step)));
+    const awaitsWait = [...this.#waits].some(
+      ({ step }) => !this.#unawaited.has(stepKeyOf(step)) && !this.#session.signalWaits.hasLost(step.name),
+    );
     return (this.#isBlocked || awaitsWait) && performance.now() >= this.#activeAt + this.#lingerMs;
   }
 
@@ -201,8 +222,29 @@ export class Runner {
     return next !== undefined;
   }
 
-  /** Several waits may have ended while the job was parked. The one that ended first wins a race. */
+  /**
+   * Several waits may have ended while the job was parked. Those with a signal go first, because `signal()` has said that it came
+   * in time. Otherwise the one that ended first wins a race.
+   */
   #resumeWaits(): boolean {
+    const over = this.#waitsThatAreOver();
+    if (over.some(isSignalled)) return this.#resume(over.filter(isSignalled));
+    if (over.length === 0 || this.#isClosing) return false;
+    const finished = over.filter(({ waitEnd }) => waitEnd.state !== undefined);
+    const closing = this.#session.closeWaits(finished.map(({ wait }) => wait.step));
+    if (closing === undefined) return this.#resume(over);
+    this.#isClosing = true;
+    this.#busy += 1;
+    void closing
+      .catch((error: unknown) => this.halt(error))
+      .then(() => {
+        this.#isClosing = false;
+        this.#rest();
+      });
+    return false;
+  }
+
+  #waitsThatAreOver(): EndedWait[] {
     const over = tryDecrypt(() =>
       [...this.#waits].flatMap((wait) => {
         const waitEnd = wait.check();
@@ -213,9 +255,13 @@ export class Runner {
     if (isDecryptionError(over)) {
       noteMissingKey(this.#session.delivery);
       this.halt(over);
-      return false;
+      return [];
     }
-    for (const { wait, waitEnd } of over.sort((a, b) => a.waitEnd.finishedAt - b.waitEnd.finishedAt)) {
+    return over.sort((a, b) => a.waitEnd.finishedAt - b.waitEnd.finishedAt);
+  }
+
+  #resume(over: readonly EndedWait[]): boolean {
+    for (const { wait, waitEnd } of over) {
       this.#waits.delete(wait);
       this.#busy += 1;
       wait.resume(waitEnd);

@@ -16,7 +16,7 @@ import {
 import { Batcher } from '../../internal/batcher.js';
 import type { ReceivedSignal, Secrets } from '../../jobs/index.js';
 import { displayed, type HeldDelivery } from '../../queue/index.js';
-import type { RecordView } from '../../state/index.js';
+import type { Awaitable, RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
@@ -30,7 +30,16 @@ import {
   withPlainShown,
 } from './encrypted-steps.js';
 import type { JournalEntry, Journal } from './journal.js';
-import { type Run, runIn, type RunView, withCursors, withoutTakenSignals } from './run-record.js';
+import {
+  acceptsLateSignal,
+  type Run,
+  runIn,
+  type RunView,
+  withCursors,
+  withCutoffs,
+  withoutTakenSignals,
+} from './run-record.js';
+import { SignalWaits } from './signal-waits.js';
 import type { Steps } from './steps.js';
 import { HIDDEN, type Quoting, stepKeyOf, type StoredStep, valueOf } from './stored-step.js';
 
@@ -52,6 +61,7 @@ export class Session {
   readonly outcomes = new Map<string, ChildOutcome>();
   /** The records of those outcomes, which the job deletes with its ack if it ends in this delivery. */
   readonly outcomeRecords = new Map<string, RecordView<ChildOutcome>>();
+  readonly signalWaits: SignalWaits;
   deadlineAt: number;
   /** The delivery has its verdict. A step that ends later is not stored. */
   isClosed = false;
@@ -78,7 +88,7 @@ export class Session {
     readonly delivery: HeldDelivery,
     readonly claim: Claim,
     readonly journal: Journal,
-    /** Waits are decided by its time, so that a timeout never passes over a signal that came before it. */
+    /** Waits are decided by its time and its signals. */
     public view: RunView,
   ) {
     this.#clock = {
@@ -86,6 +96,7 @@ export class Session {
       sentAt: performance.now() - delivery.durationMs,
       at: performance.now(),
     };
+    this.signalWaits = new SignalWaits(journal);
     this.#cursorMoves = new CursorMoves(this.keyring, view.value);
     this.deadlineAt = journal.deadlineAt ?? (view.value?.job ? view.value.deadlineAt : this.newDeadline());
     for (const step of journal.steps.values()) if (step.isSensitive) this.#hide(step);
@@ -226,12 +237,33 @@ export class Session {
     return { quotedSecrets: this.keyring.encrypt(PURPOSES.quotedSecrets, quoted) };
   }
 
-  /** Reads the signals and the children again, and returns the store's time. */
+  /** Reads the signals and the children again, updates the cutoffs, and returns the store's time. */
   refresh(): Promise<number> {
-    const prune = (run: Run) => withoutTakenSignals(run, this.journal.takenSignals);
-    return (this.#refreshing ??= Promise.all([this.#update(prune), this.readChildren()])
+    const tidy = (run: Run): Run | undefined => {
+      const pruned = withoutTakenSignals(run, this.journal.takenSignals);
+      // Another worker may have continued the job while this one was frozen.
+      const isOwn = run.state === 'queued' && run.wake === this.delivery.job.body.steps?.wake;
+      return (isOwn && this.#withCutoffs(pruned ?? run)) || pruned;
+    };
+    return (this.#refreshing ??= Promise.all([this.#update(tidy), this.readChildren()])
       .then(() => this.view.now)
       .finally(() => (this.#refreshing = undefined)));
+  }
+
+  /**
+   * Call it before these steps are stored as finished, since they may end waits without a signal. `signal()` writes the same
+   * record, so either it finds the name closed, or the view has its signal afterwards. Otherwise it could accept a signal between
+   * this worker's last read and the timeout, and the job would drop that. Returns undefined if there is nothing to close.
+   */
+  closeWaits(ending: readonly StoredStep[]): Promise<void> | undefined {
+    for (const step of ending) this.signalWaits.noteEnding(step);
+    const { value: seen } = this.view;
+    if (!acceptsLateSignal(seen, this.signalWaits.cutoffsIn(seen))) return undefined;
+    return this.#update((run, now) => this.assertClaim(now).then(() => this.#withCutoffs(run)));
+  }
+
+  #withCutoffs(run: Run): Run | undefined {
+    return withCutoffs(run, this.signalWaits.cutoffsIn(run));
   }
 
   /** A cursor is not in the journal, which would grow with each one. */
@@ -304,7 +336,7 @@ export class Session {
     if (!(await this.request(restore))) throw this.#lose();
   }
 
-  async #update(change: (run: Run, now: number) => Run | undefined | Promise<Run>): Promise<void> {
+  async #update(change: (run: Run, now: number) => Awaitable<Run | undefined>): Promise<void> {
     const { id, body } = this.delivery.job;
     const sentAt = performance.now();
     this.view = await this.request(() =>

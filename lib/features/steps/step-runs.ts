@@ -326,6 +326,7 @@ async function parkJob(
     lingerMs,
     pages: journal.extent.length,
     takenSignals: journal.takenSignals,
+    cutoffsIn: (run) => session.signalWaits.cutoffsIn(run),
     hasUndos: journal.owed.length + journal.dependents.length > 0,
     isUndoing: mustUndo,
   });

@@ -17,6 +17,7 @@ import { type Feature, hashUniqueKey, type JobEnd, type ParkedJobs } from '../..
 import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
+  claimLeftMs,
   type ClassFilter,
   filtered,
   hasBegunSteps,
@@ -27,6 +28,7 @@ import {
   repairCancellations,
   type StepHooks,
   type Tracker,
+  waitForWorker,
 } from '../tracking/index.js';
 import { withRetryRequest } from './child-outcome.js';
 import { Children } from './children.js';
@@ -35,17 +37,19 @@ import { PURPOSES } from './encrypted-steps.js';
 import { endJob } from './job-end.js';
 import { Parking } from './parking.js';
 import {
-  acceptsSignal,
+  fateOfSignal,
   hasStopped,
   type Run,
   runIn,
   runRecordType,
   type RunView,
+  type SignalFate,
   signalled,
   stageOfRun,
+  type StoredSignal,
 } from './run-record.js';
 import { StoppedJobs } from './stopped-jobs.js';
-import { smallValue, STEP_NAME } from './stored-step.js';
+import { type ShownStep, smallValue, STEP_NAME } from './stored-step.js';
 import { timelineOf } from './timeline.js';
 
 const MAX_SIGNALS = 100;
@@ -87,27 +91,44 @@ export class Steps implements Feature, StepHooks {
     parseArgument('signal(): name', STEP_NAME, name);
     const { key } = parseArgument('signal()', SIGNAL_OPTIONS, options);
     const plain = this.#signalData(given);
-    const [{ value: status }, view] = await Promise.all([
-      this.tracker.records.find(id).then((found) => filtered(found, filter)),
+    const signal = { name, plain, key: key === undefined ? undefined : hashUniqueKey(key).slice(0, 20) };
+    // A job that reminds someone and then waits again has closed the name only for a moment.
+    const last = await waitForWorker(
+      () => this.#trySignal(id, signal, filter),
+      ({ fate, isRunning }) => fate === 'late' && isRunning,
+    );
+    if (last !== undefined && last.fate !== 'late') return last.fate !== 'stopping';
+    this.tracker.connection.warnOnce(
+      'signal() has returned false, because the wait for that signal had timed out or lost a race. If the job waits for the ' +
+        'same name again later, send the signal again, or let the job keep one wait open.',
+    );
+    return false;
+  }
+
+  async #trySignal(
+    id: string,
+    { name, plain, key }: { name: string; plain: StoredResult; key: string | undefined },
+    filter: ClassFilter | undefined,
+  ): Promise<{ fate: SignalFate; isRunning: boolean }> {
+    const [found, view] = await Promise.all([
+      this.tracker.records.find(id).then((each) => filtered(each, filter)),
       this.parking.records.find(id),
     ]);
-    if (status === null)
-      throw new UnknownJobException(
-        'signal(): no job has this id. Check the connection, the class that you passed to job(), and that the push has committed.',
-      );
-    const { stepsSeconds, delaySeconds = 0 } = status;
-    if (stepsSeconds === undefined)
-      throw new InvalidQueueArgumentException(
-        `signal(): job ${status.name} has no steps. Add \`steps: true\` to its options.`,
-      );
-    if (isFinished(status.state)) return false;
-    const hash = key === undefined ? undefined : hashUniqueKey(key).slice(0, 20);
+    const status = withSteps(found.value);
+    const { stepsSeconds, delaySeconds = 0, startedAt = Infinity } = status;
+    // Until a job first parks, only its status knows how long it has run.
+    const isOverdue = stageOfRun(view.value) === 'uncopied' && startedAt + stepsSeconds * 1_000 <= Date.now();
+    if (isFinished(status.state) || status.isFailing || isOverdue)
+      return { fate: 'stopping', isRunning: false };
     const elsewhere = await this.#elsewhere(id, status);
     const data = this.#encrypted(name, plain, status, elsewhere !== undefined);
-    const runOfJob = (seen: RunView) =>
-      runIn(seen, seen.now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
-    const add = (run: Run, { now }: RunView): Run | undefined => {
-      if (!acceptsSignal(run, hash)) return undefined;
+    const decide = (seen: RunView) => {
+      const run = runIn(seen, seen.now + Math.ceil((delaySeconds + stepsSeconds) * 1_000));
+      const signal = { id: randomText(9, 'base64url'), name, at: seen.now, data };
+      return { run, signal, fate: fateOfSignal(run, name, key, seen.now) };
+    };
+    const add = ({ run, signal, fate }: ReturnType<typeof decide>): Run | undefined => {
+      if (fate !== 'accepted') return undefined;
       if (run.signals.length >= MAX_SIGNALS) {
         throw new InvalidQueueArgumentException(
           `signal(): job ${status.name} (${id}) already has ${MAX_SIGNALS} signals that it has not waited for. Check the ` +
@@ -115,16 +136,16 @@ export class Steps implements Feature, StepHooks {
         );
       }
       // Only a worker of the job's own connection can push it.
-      const canPush = elsewhere === undefined;
-      return signalled(run, { id: randomText(9, 'base64url'), name, at: now, data }, hash, canPush);
+      return signalled(run, signal, key, elsewhere === undefined);
     };
-    const { facts: before, view: added } = await (elsewhere
-      ? this.#runsOf(elsewhere).decide(id, runOfJob, add)
-      : this.parking.decide(id, runOfJob, add, view));
+    // The record after the change cannot tell the fate, because the signal itself may have let the job end by then.
+    const { facts, view: added } = await (elsewhere
+      ? this.#runsOf(elsewhere).decide(id, decide, add)
+      : this.parking.decide(id, decide, add, view));
     // The signal is stored, and a record that stays behind expires.
-    await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => undefined);
-    // The record after the change cannot tell this, because the signal itself may have let the job end by then.
-    return stageOfRun(before) !== 'ended';
+    const ended = await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => null);
+    const isMissed = facts.fate === 'accepted' && ended !== null && !mayHaveTaken(ended, facts.signal);
+    return { fate: isMissed ? 'stopping' : facts.fate, isRunning: claimLeftMs(found) > 0 };
   }
 
   #signalData(given: unknown): StoredResult {
@@ -146,16 +167,21 @@ export class Steps implements Feature, StepHooks {
     return encryptResult(keyring, PURPOSES.signal(name), data);
   }
 
-  /** A job that never parks leaves no record when it succeeds, so a signal at that moment creates one that nobody ends. */
+  /**
+   * A job that never parks leaves no record when it succeeds, so a signal at that moment creates one that nobody ends. Returns the
+   * status of such a job.
+   */
   async #deleteIfLeftOver(
     id: string,
     { value, record }: RunView,
     connection: string | undefined,
-  ): Promise<void> {
+  ): Promise<JobRecord | null> {
     const hasOnlySignals = stageOfRun(value) === 'uncopied' && !value?.wake && !value?.replacesTombstone;
-    if (record === null || !hasOnlySignals) return;
+    if (record === null || !hasOnlySignals) return null;
     const { value: status } = await this.tracker.records.read(id);
-    if (status?.state === 'succeeded') await this.#runsOf(connection).deleteIf(id, record.version);
+    if (status?.state !== 'succeeded') return null;
+    await this.#runsOf(connection).deleteIf(id, record.version);
+    return status;
   }
 
   /** The status is read last, because it gets the timeline before the journal is deleted. */
@@ -245,4 +271,23 @@ export class Steps implements Feature, StepHooks {
       ? records
       : new Records(() => records.client, runRecordType(timerKind(connection)));
   }
+}
+
+function withSteps(status: JobRecord | null): JobRecord & { readonly stepsSeconds: number } {
+  if (status === null)
+    throw new UnknownJobException(
+      'signal(): no job has this id. Check the connection, the class that you passed to job(), and that the push has committed.',
+    );
+  const { name, stepsSeconds } = status;
+  if (stepsSeconds !== undefined) return { ...status, stepsSeconds };
+  throw new InvalidQueueArgumentException(
+    `signal(): job ${name} has no steps. Add \`steps: true\` to its options.`,
+  );
+}
+
+/** A wait that has timed out shows null, and one that has taken a signal has not ended before that was sent. */
+function mayHaveTaken({ timeline = [] }: JobRecord, { name, at }: StoredSignal): boolean {
+  return (timeline as readonly ShownStep[]).some(
+    ({ signals, shown, finishedAt = 0 }) => signals?.includes(name) && shown !== null && finishedAt >= at,
+  );
 }

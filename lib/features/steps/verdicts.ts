@@ -11,7 +11,7 @@ import { type Claim, isUndoing } from '../tracking/index.js';
 import { decryptFailure, decryptStep } from './encrypted-steps.js';
 import type { Journal } from './journal.js';
 import { waitForKey } from './missing-key.js';
-import type { RunView, Waits } from './run-record.js';
+import { openSignals, type RunView, type Waits } from './run-record.js';
 import type { Ending } from './runner.js';
 import { Interruption, type Session, type SessionParts } from './session.js';
 import { errorOfFailure, failed, failureFrom, type StoredStep } from './stored-step.js';
@@ -80,8 +80,19 @@ function afterReturn(session: Session, state: StepsDelivery, success: Verdict): 
   if (ending?.how === 'halted') return afterInterruption(session, ending.error as Interruption);
   if (ending?.how === 'waits') return waitFor(session, state, ending.steps);
   if (session.isUndoing) return afterUndos(session, state, new Error(NOT_FOUND));
+  warnOfUnreadSignals(session);
   claim.extra = { timeline: keptTimeline(journal), leftovers: claim.job.body.parent && journal.leftovers };
   return success;
+}
+
+/** `signal()` cannot know whether a handler will wait for a name, or how often. */
+function warnOfUnreadSignals({ view, journal, delivery: { job }, parts }: Session): void {
+  if (openSignals(view.value, journal.takenSignals).length === 0) return;
+  parts.steps.tracker.connection.warnOnce(
+    `Job ${job.class} (${job.id}) has succeeded without waiting for a signal that it was sent. Check the signal's name. If a ` +
+      'signal can arrive twice, send it with a key.',
+    `unread signals of ${job.class}`,
+  );
 }
 
 /** A job fails only after its children have stopped and its undos have run. The undos get a delivery of their own. */
@@ -214,9 +225,10 @@ export function finalVerdict(session: Session): Extract<Verdict, { action: 'disc
 function waitFor(session: Session, state: StepsDelivery, waiting: readonly StoredStep[]): Verdict {
   const latest = session.isUndoing ? Number.MAX_SAFE_INTEGER : session.deadlineAt;
   const steps = waiting.toSorted((a, b) => (a.until ?? latest) - (b.until ?? latest));
+  const listening = steps.filter(({ name }) => !session.signalWaits.hasLost(name));
   state.waits = {
     until: Math.min(steps[0]?.until ?? latest, latest),
-    signals: [...new Set(steps.flatMap(({ signals = [] }) => signals))],
+    signals: [...new Set(listening.flatMap(({ signals = [] }) => signals))],
     children: steps.flatMap(({ child }) => child ?? []),
     steps: steps.slice(0, MAX_LISTED_WAITS).map(shownOf),
   };

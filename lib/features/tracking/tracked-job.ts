@@ -103,8 +103,9 @@ export class TrackedJob<Result = unknown> {
   }
 
   /**
-   * Sends a signal with up to 4 KiB of data to a job with steps. It is kept until a `steps.waitFor()` takes it. Returns false
-   * if the job has finished.
+   * Sends a signal with up to 4 KiB of data to a job with steps. It is kept until a `steps.waitFor()` takes it, and an open
+   * wait takes it before its timeout. Returns false, and stores nothing, if the job has finished or is stopping, or if its last
+   * wait for this name has timed out or lost a race.
    *
    * @throws UnknownJobException, or InvalidQueueArgumentException if the job has no steps or has 100 unread signals, or
    *   MissingEncryptionKeyException if there is data and this process lacks the key with which the job was pushed

@@ -46,7 +46,7 @@ describe('the run of a job', () => {
     ['a copy', (run) => runs.copied(viewOf(run), job, LATER), { uncopied: 'queued' }],
     [
       'a wait',
-      park({ waits, takenSignals: new Set() }),
+      park({ waits, takenSignals: new Set(), cutoffsIn: () => new Map() }),
       { uncopied: 'parked', queued: 'parked', parked: 'waking' },
     ],
     ['parking without a wait', park(), { uncopied: 'waking', queued: 'waking', parked: 'waking' }],

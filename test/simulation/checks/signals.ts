@@ -45,6 +45,37 @@ export function* waitsEndRightly(ledger: Ledger) {
         yield broken`wrong-replay: ${step.name} of ${job} ends differently in a replay.`;
       if (wait === first) yield* takesOldestSignal(ledger, job, wait);
     }
+    if (hasOneRound && job.state === 'succeeded') yield* dropsNoSignal(ledger, job);
+  }
+}
+
+/** The job's last wait for the name of a signal, among those that had begun by a time. */
+function lastWaitFor(job: Job, signal: Action, time = Infinity) {
+  const hasBegun = (step: StepPlan) => job.waits.some((wait) => wait.step === step && wait.at <= time);
+  return job.plan.steps?.findLast(
+    (step) => step.type === 'wait' && namesOf(step).includes(nameOf(signal)) && hasBegun(step),
+  );
+}
+
+/** Whether `signal()` may return false for a job that has not ended. */
+export function mayBeTooLate(ledger: Ledger, job: Job, signal: Action) {
+  const { at, endedAt } = signal;
+  // The record learns of a wait a moment after the handler has called it.
+  const waits = [at - MOMENT_MS, endedAt].flatMap((time) => lastWaitFor(job, signal, time) ?? []);
+  const isOverdue = job.entries[0]?.at + ledger.settings.deadlineSeconds * 1_000 <= endedAt + MOMENT_MS;
+  const mayBeFailing = job.stepResults.some(({ error, at: time }) => error && time <= endedAt);
+  return isOverdue || mayBeFailing || waits.some((step) => timeoutOf(job, step) <= endedAt);
+}
+
+/** Exception: a job that has got a signal in its last wait for a name may have been sent more of them than it waits for. */
+function* dropsNoSignal(ledger: Ledger, job: Job) {
+  for (const sent of ledger.actionsOn(job, /^signal/)) {
+    const step = lastWaitFor(job, sent);
+    const isRead = job.waits.some(({ signal }) => signal === sent.signal);
+    if (sent.reply === false && isRead && !sent.event.options?.key)
+      yield broken`wrong-signal: ${job} gets a signal that signal() has rejected.`;
+    if (sent.reply && !isRead && step && !job.waits.some((wait) => wait.step === step && wait.signal))
+      yield broken`signal-lost: signal() returns true, but ${step.name} of ${job} times out without that signal.`;
   }
 }
 
@@ -55,7 +86,9 @@ function* takesOldestSignal(ledger: Ledger, job: Job, { step, endedAt, signal, n
   const own = sent.find((each) => each.signal === signal && nameOf(each) === name);
   if (signal !== undefined && !own)
     yield broken`wrong-signal: ${step.name} of ${job} gets a signal that was not sent for it.`;
-  if (ledger.isCalm && own?.at > timeoutOf(job, step) + MOMENT_MS)
+  // Exception: a name stays open for as long as any of its parallel waits does.
+  const isAlone = !job.plan.steps.some(({ parallel }) => parallel);
+  if (ledger.isCalm && isAlone && own?.at > timeoutOf(job, step) + MOMENT_MS)
     yield broken`wrong-signal: ${step.name} of ${job} gets a signal that came after its timeout.`;
   const rivals = job.waits
     .filter((each) => each.at < endedAt && each.step !== step && each.step.type === 'wait')

@@ -5,6 +5,7 @@ import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger
 import { isTracked } from '../plan.js';
 import { redacted } from '../secrets.js';
 import { firstEndOf, isOpen, mayBeRemoved } from './jobs.js';
+import { mayBeTooLate } from './signals.js';
 
 /** Whether each field is right in the status of a job without steps that has succeeded or failed. */
 function fieldsOf(ledger: Ledger, job: Job) {
@@ -54,7 +55,10 @@ const hasEndedBefore = (job: Job, { at, endedAt }: Action) =>
   !job.statuses.some((each) => each.at >= at && each.at <= endedAt);
 
 const IS_WRONG: Record<string, (ledger: Ledger, job: Job, action: Action) => unknown> = {
-  signal: (_, job, action) => (action.reply ? hasEndedBefore(job, action) : firstEndOf(job) > action.endedAt),
+  signal: (ledger, job, action) =>
+    action.reply
+      ? hasEndedBefore(job, action)
+      : firstEndOf(job) > action.endedAt && !mayBeTooLate(ledger, job, action),
   cancel(ledger, job, action) {
     // Two removals can both succeed. A call that comes before the job's push finds no status, and so removes the job too.
     const wins = ledger
