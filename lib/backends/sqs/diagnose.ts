@@ -23,7 +23,7 @@ export async function diagnoseSqs(queues: SqsQueues, names: readonly string[]): 
   const findings = [ok('server', `SQS responds for the queue "${first}"`)];
   const targets = new Set(deadLetters.configured && [deadLetters.configured.sqsName]);
   for (const name of names) {
-    findings.push(...(await checkRetention(queues, name, `queue ${name}`)));
+    findings.push(...(await checkAttributes(queues, name, `queue ${name}`)));
     try {
       await deadLetters.require([name]);
     } catch (error) {
@@ -37,21 +37,32 @@ export async function diagnoseSqs(queues: SqsQueues, names: readonly string[]): 
     if (target !== null && !(target instanceof RequestFailed)) targets.add(target.sqsName);
   }
   for (const sqsName of targets)
-    findings.push(...(await checkRetention(queues, { sqsName }, 'dead-letter queue')));
+    findings.push(...(await checkAttributes(queues, { sqsName }, 'dead-letter queue')));
   return findings;
 }
 
-async function checkRetention(queues: SqsQueues, queue: QueueRef, topic: string): Promise<Finding[]> {
+async function checkAttributes(queues: SqsQueues, queue: QueueRef, topic: string): Promise<Finding[]> {
   const name = queues.nameOf(queue);
-  const attributes = await queues.attributes(queue, ['MessageRetentionPeriod']);
+  const attributes = await queues.attributes(queue, ['MessageRetentionPeriod', 'KmsMasterKeyId']);
   if (attributes instanceof RequestFailed) {
     if (!attributes.isPermanent) throw queues.translate(attributes, 'diagnose()', queue);
+    if (attributes.keyProblem !== null) {
+      const { message } = queues.translate(attributes, 'diagnose()', queue);
+      return [problem(topic, message, 'see "KMS keys" in docs/backends/sqs.md')];
+    }
     // The count of a job queue fails in the same way, and is reported.
     if (typeof queue === 'string') return [];
     const message = `the retention period of "${name}" cannot be read (${attributes.serviceError?.code})`;
     return [warning(topic, message, 'check that the queue exists, and allow sqs:GetQueueAttributes on it')];
   }
-  const seconds = Number(attributes.MessageRetentionPeriod ?? LONGEST_RETENTION_SECONDS);
+  const { MessageRetentionPeriod = LONGEST_RETENTION_SECONDS, KmsMasterKeyId } = attributes;
+  const findings = checkRetention(name, Number(MessageRetentionPeriod), topic);
+  if (!KmsMasterKeyId) return findings;
+  const message = `"${name}" is encrypted with the KMS key ${KmsMasterKeyId}, which only a push or a receive can test`;
+  return [...findings, ok(topic, message)];
+}
+
+function checkRetention(name: string, seconds: number, topic: string): Finding[] {
   if (seconds >= LONGEST_RETENTION_SECONDS) return [];
   const period =
     seconds % 86_400 === 0 && seconds > 86_400 ? `${seconds / 86_400} days` : `${seconds} seconds`;

@@ -30,8 +30,19 @@ const CLOCK_SKEW =
   /RequestTimeTooSkewed|RequestExpired|RequestInTheFuture|InvalidSignature|SignatureDoesNotMatch/;
 const FORBIDDEN =
   /AccessDenied|InvalidSecurity|InvalidClientTokenId|UnrecognizedClient|ExpiredToken|SignatureDoesNotMatch/;
-/** The queue's KMS key cannot be used. In an entry of a batch, SQS does not always call that the sender's fault. */
-const UNUSABLE_KEY = /KMS\.?(AccessDenied|Disabled|NotFound|InvalidState|InvalidKeyUsage|OptInRequired)/i;
+/** Why the queue's KMS key cannot be used, and what to do, by a part of the error's code. Only throttling ends by itself. */
+const KEY_PROBLEMS = Object.entries({
+  Disabled: 'Its KMS key is disabled. Enable the key.',
+  NotFound: "Its KMS key does not exist. Check the queue's KmsMasterKeyId and the key's alias.",
+  AccessDenied:
+    'Access to its KMS key is denied. Allow kms:GenerateDataKey and kms:Decrypt in the policies of the caller and the key.',
+  InvalidState:
+    'Its KMS key is in a state that forbids its use. Cancel its deletion or import its key material, and enable it.',
+  InvalidKeyUsage: 'Its KMS key is of the wrong type. Use a symmetric key with the usage ENCRYPT_DECRYPT.',
+  OptInRequired: 'It has a KMS key, but the account has no subscription to KMS. Subscribe to that service.',
+  Throttl:
+    'Requests for its KMS key are throttled. Try again later. If this continues, raise KmsDataKeyReusePeriodSeconds of the queue.',
+});
 
 /** Returns the response in an error of the SDK, or null if SQS did not respond with an error. */
 function serviceErrorOf(error: unknown): ServiceError | null {
@@ -72,9 +83,13 @@ export class RequestFailed extends Error {
 
   /** SQS responded that it did not apply the request. After an internal error, it may have. */
   get isRejected(): boolean {
+    if (this.serviceError === null) return false;
+    // In an entry of a batch, SQS does not always call an unusable key the sender's fault.
     return (
-      this.serviceError !== null &&
-      (this.serviceError.httpStatus < 500 || this.#is(THROTTLED) || this.isOverLimit)
+      this.serviceError.httpStatus < 500 ||
+      this.#is(THROTTLED) ||
+      this.isOverLimit ||
+      this.keyProblem !== null
     );
   }
 
@@ -93,12 +108,14 @@ export class RequestFailed extends Error {
 
   /** Whether SQS will reject the request until somebody changes the setup. The SDK renews an expired token itself. */
   get isPermanent(): boolean {
-    if (this.#is(UNUSABLE_KEY) || this.#is(/AccessDenied/)) return true;
+    if (this.#is(/AccessDenied/)) return true;
     return this.isRejected && !this.isTransient && !this.isOverLimit && !this.#is(/ExpiredToken/);
   }
 
-  get isAboutKey(): boolean {
-    return this.#is(/KMS/i);
+  /** Says what is wrong with the queue's KMS key, and what to do. It is null for any other error. */
+  get keyProblem(): string | null {
+    if (!this.#is(/KMS/i)) return null;
+    return KEY_PROBLEMS.find(([part]) => this.serviceError?.code.includes(part))?.[1] ?? null;
   }
 
   get timedOut(): boolean {
@@ -190,9 +207,9 @@ export function tooLarge(
 
 /** Says why SQS will not take messages for a dead-letter queue, and what to do. */
 export function whyCopyRejected(failure: RequestFailed, queueName: string): string {
-  const advice = failure.isAboutKey
-    ? 'Enable its KMS key, and allow kms:GenerateDataKey and kms:Decrypt on that key.'
-    : `${failure.isMissingQueue ? 'Create it, and allow' : 'Allow'} sqs:GetQueueUrl and sqs:SendMessage on it.`;
+  const advice =
+    failure.keyProblem ??
+    `${failure.isMissingQueue ? 'Create it, and allow' : 'Allow'} sqs:GetQueueUrl and sqs:SendMessage on it.`;
   return `SQS rejects requests for the dead-letter queue "${queueName}" (${failure.serviceError?.code}). ${advice}`;
 }
 
@@ -213,7 +230,7 @@ function whyRejected(failure: RequestFailed, queue: string): string {
   const advice = failure.isForbidden
     ? 'Check the credentials, and allow the actions that docs/backends/sqs.md lists.'
     : 'Try again later. Workers do that automatically.';
-  return `SQS rejected the request for ${queue} (${code}). Nothing was changed. ${advice}`;
+  return `SQS rejected the request for ${queue} (${code}). Nothing was changed. ${failure.keyProblem ?? advice}`;
 }
 
 /** Reports that the SDK found no region or no credentials. */

@@ -93,7 +93,7 @@ describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
     [
       'the key is disabled',
       entriesFail([0], { Code: 'KMS.DisabledException', SenderFault: false }),
-      'kms:Decrypt',
+      'disabled',
     ],
     [
       'the entry is invalid',
