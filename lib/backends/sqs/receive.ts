@@ -1,6 +1,7 @@
 import type { Message } from '@aws-sdk/client-sqs';
 import { leaseSecondsOf, type ReservedItem, ServerRefused, type WaitOptions } from '../../contract/index.js';
 import type { DeadLetterQueues } from './dead-letter-queues.js';
+import { RequestFailed } from './errors.js';
 import { BATCH_ENTRIES, HEADER_ATTRIBUTES, headerOf } from './message.js';
 import type { SqsQueues } from './queues.js';
 import { SqsReceipt } from './receipt.js';
@@ -10,6 +11,10 @@ import type { Settler } from './settle.js';
 const MAX_IN_FLIGHT = 10;
 /** Requests are billed, so a queue that rejected one is skipped for this long while other queues work. */
 const SKIP_SECONDS = 5;
+/** A receive that does not wait asks only some servers, and often misses a small queue. With this wait, it asks all of them. */
+const THOROUGH_WAIT_SECONDS = 1;
+/** Each empty queue adds that wait to a thorough poll. */
+const MAX_THOROUGH_QUEUES = 5;
 
 /** Receives jobs. A queue that rejects requests, usually because it is missing, does not hold up the other queues. */
 export class Receiver {
@@ -19,6 +24,8 @@ export class Receiver {
   readonly #warn: (message: string) => void;
   /** The queues that had more jobs than their last poll could take in one receive. */
   readonly #busy = new Set<string>();
+  /** For each queue to which this process has put back a ready job, how many jobs it expects there. */
+  readonly #expected = new Map<string, number>();
   readonly #rejecting = new Map<string, { error: ServerRefused; skipUntilMs: number; isReported: boolean }>();
 
   constructor(
@@ -33,8 +40,23 @@ export class Receiver {
     this.#warn = warn;
   }
 
-  /** Polls the queues in order, without waiting. Throws `ServerRefused` only if every polled queue rejects. */
-  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+  /** Call when a job that this process had received is ready again. No later queue then goes first because a poll misses it. */
+  expectJob(queue: string): void {
+    this.#expected.set(queue, (this.#expected.get(queue) ?? 0) + 1);
+  }
+
+  /**
+   * Polls the queues in order. It waits only for an expected job, or if `isOnlyPoll` and so no later poll would find what this one
+   * misses. Throws `ServerRefused` only if every polled queue rejects.
+   */
+  async reserve(
+    queues: readonly string[],
+    limit: number,
+    isOnlyPoll = false,
+  ): Promise<readonly ReservedItem[]> {
+    const mostQueues = Math.min(MAX_THOROUGH_QUEUES, this.#queues.settings.leaseSeconds / 3);
+    // A single queue is long-polled next.
+    const isThorough = isOnlyPoll && queues.length > 1 && queues.length <= mostQueues;
     // A job that was just requeued must be found.
     await this.#settler.requeued(queues);
     const nowMs = this.#queues.now();
@@ -47,7 +69,14 @@ export class Receiver {
     )) {
       if (items.length >= limit) break;
       try {
-        items.push(...(await this.#poll(queue, limit - items.length)));
+        const room = limit - items.length;
+        items.push(
+          ...(await (isThorough
+            ? this.#receive(queue, room, THOROUGH_WAIT_SECONDS)
+            : this.#poll(queue, room))),
+        );
+        while (items.length < limit && this.#expected.has(queue))
+          items.push(...(await this.#receiveExpected(queue, limit - items.length)));
         this.#rejecting.delete(queue);
         hasResponded = true;
       } catch (error) {
@@ -115,6 +144,16 @@ export class Receiver {
     return items;
   }
 
+  /** A short poll has missed an expected job, and so may miss the queue's other jobs too. Another worker may have taken them all. */
+  async #receiveExpected(queue: string, limit: number): Promise<readonly ReservedItem[]> {
+    const counts = await this.#queues.attributes(queue, ['ApproximateNumberOfMessages']);
+    const ready = counts instanceof RequestFailed ? 0 : Number(counts.ApproximateNumberOfMessages ?? 0);
+    this.#expected.set(queue, Math.max(this.#expected.get(queue) ?? 0, ready));
+    const items = await this.#receive(queue, limit, THOROUGH_WAIT_SECONDS);
+    if (items.length === 0) this.#expected.delete(queue);
+    return items;
+  }
+
   /** The signal only stops retries. Aborting the request would leave its messages hidden without anyone running them. */
   async #receive(
     queue: string,
@@ -141,6 +180,9 @@ export class Receiver {
         MessageAttributeNames: settings.deadLetterQueue === false ? HEADER_ATTRIBUTES : ['All'],
       };
       const { Messages = [] } = await transport.send('ReceiveMessage', input, waitSeconds * 1_000);
+      const left = (this.#expected.get(queue) ?? 0) - Messages.length;
+      if (left > 0) this.#expected.set(queue, left);
+      else this.#expected.delete(queue);
       return Promise.all(Messages.map((message) => this.#itemOf(queue, message, requestedAtMs)));
     };
     return this.#queues.request(queue, waitSeconds === 0 ? 'reserve()' : 'waitForWork()', attempt, mayRetry);

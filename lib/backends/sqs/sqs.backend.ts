@@ -2,6 +2,7 @@ import {
   BASIC_CAPABILITIES,
   type BeforeRedrive,
   type Capabilities,
+  type ClaimingOptions,
   ConnectionFailed,
   type DeadLetterBackend,
   type DiagnosingBackend,
@@ -26,6 +27,7 @@ import { diagnoseSqs } from './diagnose.js';
 import { RequestFailed } from './errors.js';
 import { BATCH_ENTRIES, MAX_VISIBILITY_SECONDS } from './message.js';
 import { type QueueRef, SqsQueues } from './queues.js';
+import { asSqsReceipt } from './receipt.js';
 import { Receiver } from './receive.js';
 import { Redrive } from './redrive.js';
 import { Settler } from './settle.js';
@@ -95,6 +97,8 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
   }
 
   store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
+    for (const { queue, keepsAttempts, delaySeconds } of jobs)
+      if (keepsAttempts && delaySeconds === 0) this.#receiver.expectJob(queue);
     return this.#sender.store(jobs);
   }
 
@@ -102,8 +106,12 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
     return this.#sender.check(jobs);
   }
 
-  reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
-    return this.#receiver.reserve(queues, limit);
+  reserve(
+    queues: readonly string[],
+    limit: number,
+    options?: ClaimingOptions,
+  ): Promise<readonly ReservedItem[]> {
+    return this.#receiver.reserve(queues, limit, options?.isRepeated === false);
   }
 
   waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
@@ -111,6 +119,9 @@ export class SqsBackend implements DeadLetterBackend, DiagnosingBackend, Located
   }
 
   settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
+    for (const each of settlements)
+      if ('delaySeconds' in each && each.delaySeconds === 0)
+        this.#receiver.expectJob(asSqsReceipt(each.receipt).queue);
     return Promise.all(settlements.map((settlement) => this.#settler.settle(settlement)));
   }
 

@@ -1,0 +1,50 @@
+// On AWS, a receive that does not wait asks only some servers, and can miss every message of a small queue.
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { deferred, eventually } from '../../support/eventually.js';
+import { isTested } from '../../support/servers.js';
+import { newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
+import { WorkerFixture } from '../../support/worker/worker-fixture.js';
+
+describe.runIf(isTested('sqs'))('when short polls miss a small queue', () => {
+  const emulator = useEmulator();
+
+  async function open() {
+    const { backend, gateway, queue: high } = await openSqs(emulator, { waitTimeSeconds: 1 });
+    const [mid, low] = [newQueueName(), newQueueName()];
+    await Promise.all([mid, low].map((queue) => emulator.createQueue(queue)));
+    gateway.every(['ReceiveMessage'], async ({ input }, pass) =>
+      input['WaitTimeSeconds'] || input.QueueUrl?.endsWith(low) ? pass() : { status: 200, body: {} },
+    );
+    const fixture = new WorkerFixture(backend);
+    const queues = { high, mid, low };
+    const push = async (...labels: (keyof typeof queues)[]) => {
+      for (const label of labels) await fixture.push(label, { queue: queues[label] });
+    };
+    return { gateway, fixture, queues, push };
+  }
+
+  it.each([1, 2])('the jobs of higher queues that were seen go first, with %i slots', async (concurrency) => {
+    const { gateway, fixture, queues, push } = await open();
+    await push('low', 'low', 'low', 'low');
+    const gate = deferred();
+    fixture.handler = () => gate.promise;
+    const worker = fixture.worker({ queues: Object.values(queues), concurrency });
+    onTestFinished(() => worker.forceStop());
+    void worker.run();
+    await eventually('busy slots', () => fixture.begun.length === concurrency);
+    await push('high', 'mid', 'high', 'high');
+    await eventually('the resent jobs', () => gateway.callsOf('DeleteMessageBatch').length === 2);
+
+    gate.resolve();
+
+    await eventually('all jobs', () => fixture.begun.length === 8);
+    expect(fixture.begun.slice(concurrency, concurrency + 4)).toEqual(['high', 'high', 'high', 'mid']);
+  });
+
+  it('a single run finds the job of the highest queue that has one', async () => {
+    const { fixture, queues, push } = await open();
+    await push('low', 'mid');
+    await fixture.worker({ queues: Object.values(queues), once: true }).run();
+    expect(fixture.begun).toEqual(['mid']);
+  });
+});
