@@ -232,10 +232,13 @@ export class FailedJobs {
 
   /** Retries the failed jobs that match, oldest first. */
   async retryMatching(filter: FailedJobsSelection, options: BulkOptions = {}): Promise<BulkResult> {
-    return this.#select('failed.retryMatching()', filter, options).change(async (id, queue) => {
+    const retry = async (id: string, queue: string): Promise<boolean | 'duplicate'> => {
       const outcome = await this.#changes.retryFailed(id, queue);
       return outcome === 'duplicate' ? outcome : outcome === 'retried';
-    }, options);
+    };
+    return this.#select('failed.retryMatching()', filter, options).change(retry, options, {
+      keepsOrder: true,
+    });
   }
 
   /** Deletes the failed jobs that match. */

@@ -8,6 +8,7 @@ import {
   type QueueCounts,
 } from '../contract/index.js';
 import { Limits } from '../features/limits/index.js';
+import { hasOrderedGroups } from '../queue/index.js';
 import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 
 /** How many jobs a bulk action lists at a time. */
@@ -78,6 +79,15 @@ export class BoardQueue {
       if (job !== null || !keepsFailedJobs(this.backend)) return job;
       const failed = await this.#admin.failed.find(id, { queue: this.name });
       return failed?.queue === this.name ? withState(failed) : null;
+    });
+  }
+
+  /** Retries all failed jobs if the queue has ordered groups, and returns whether it has. */
+  retryAllIfOrdered(): Promise<boolean> {
+    return this.guard.act(async () => {
+      if (!(await hasOrderedGroups(this.backend, this.name))) return false;
+      await this.#admin.failed.retryAll({ queue: this.name });
+      return true;
     });
   }
 

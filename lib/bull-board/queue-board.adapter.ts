@@ -46,6 +46,7 @@ export class QueueBoardAdapter extends BaseAdapter {
   readonly #state: BoardState | null;
   readonly #presenter: JobPresenter;
   #lastRetry: Promise<void> = Promise.resolve();
+  #orderedRetry: Promise<boolean> | null = null;
 
   constructor(queue: BoardQueue, state: BoardState | null, presenter: JobPresenter, readOnly: boolean) {
     // For the type "bull", Bull Board offers fewer features and does not look for flows.
@@ -213,8 +214,11 @@ export class QueueBoardAdapter extends BaseAdapter {
   /**
    * "Retry all" starts every retry at once, but a backend that scans its failed jobs can handle only one at a time. A job
    * that is gone, or whose unique key is taken, is skipped, because an error would stop the remaining retries.
+   * Bull Board begins with the newest page, which would reverse an ordered group, so such a queue is retried in one call.
    */
-  #retryInBulk(id: string): Promise<void> {
+  async #retryInBulk(id: string): Promise<void> {
+    this.#orderedRetry ??= this.#queue.retryAllIfOrdered().finally(() => (this.#orderedRetry = null));
+    if (await this.#orderedRetry) return;
     const retry = this.#lastRetry
       .then(() => this.#queue.retry(id))
       .catch((error: unknown) => {

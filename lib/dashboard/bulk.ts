@@ -1,6 +1,7 @@
 import { type BulkOptions, explain, type ExplainedJob } from '../api/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
+import { inOrderOfFailure } from '../queue/index.js';
 import { FINAL, nameOf } from './components.js';
 import { searchable, shownError } from './errors.js';
 import type { Params } from './html.js';
@@ -147,7 +148,8 @@ export function onSelected(
         `${verb} ${formatJobs(jobs.length, 'selected')}: ${[...new Set(jobs.map(nameOf))].join(', ')}?`,
       async run() {
         let changed = 0;
-        for (const { id, queue } of jobs) {
+        const sorted = verb === 'Retry' ? await inOrderOfFailure(site.connection.backend, jobs) : jobs;
+        for (const { id, queue } of sorted) {
           const result = await change(visit, id, { queue });
           if (result === true || result === 'retried') changed += 1;
         }

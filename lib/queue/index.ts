@@ -4,6 +4,7 @@ export * from './chains.js';
 export * from './deletion-options.js';
 export * from './failure-of.js';
 export * from './feature.js';
+export * from './group-order.js';
 export * from './key-sharing.js';
 export * from './open-transaction.js';
 export * from './prepare-push.js';

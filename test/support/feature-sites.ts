@@ -29,7 +29,7 @@ import { SqsEmulator } from './sqs/emulator.js';
 import { SqsGateway } from './sqs/gateway.js';
 
 /** Prepares an empty place on a server. `later` takes what must be undone, in the reverse order. */
-type Prepare = (later: (undo: () => unknown) => void) => Promise<BackendFactory>;
+type Prepare = (later: (undo: () => unknown) => void, options?: object) => Promise<BackendFactory>;
 
 const newName = (): string => `kinetis_test_${randomBytes(6).toString('hex')}`;
 
@@ -39,36 +39,39 @@ async function migrated(connection: SqlConnectionOptions, options = {}): Promise
 }
 
 function onSqlServer(driver: ServerDriver): Prepare {
-  return async (later) => {
+  return async (later, options) => {
     const name = newName();
     await createDatabase(driver, name);
     later(() =>
       administer(driver, `drop database ${name}${driver.name === 'postgresql' ? ' with (force)' : ''}`),
     );
-    return migrated(connectionTo(driver, name));
+    return migrated(connectionTo(driver, name), options);
   };
 }
 
 export const BACKENDS = {
-  memory: async () => memory(),
-  async sqlite(later) {
+  memory: async (_later, options) => memory(options),
+  async sqlite(later, options) {
     const folder = temporaryFolder();
     later(() => folder.remove());
     // Waiting for the disk would slow down every feature's tests. Conformance and the fault runs use the default.
-    return migrated({ driver: 'sqlite', file: join(folder.path, 'queue.sqlite') }, { synchronous: 'normal' });
+    return migrated(
+      { driver: 'sqlite', file: join(folder.path, 'queue.sqlite') },
+      { synchronous: 'normal', ...options },
+    );
   },
   postgres: onSqlServer(driverNamed('postgresql')),
   mariadb: onSqlServer(driverNamed('mariadb')),
   mysql: onSqlServer(mysqlServer),
-  async redis(later) {
+  async redis(later, options) {
     const [prefix, client] = [newName(), plainClient()];
     later(() => deleteKeys(client, prefix).finally(() => client.disconnect()));
-    return redis({ url: redisTestUrl().href, prefix, ...LONG_TIMEOUT });
+    return redis({ url: redisTestUrl().href, prefix, ...LONG_TIMEOUT, ...options });
   },
-  async 'redis-cluster'(later) {
+  async 'redis-cluster'(later, options) {
     const cluster = await startRedisCluster();
     later(() => cluster.remove());
-    return redis({ cluster: { nodes: [...cluster.nodes] }, ...LONG_TIMEOUT });
+    return redis({ cluster: { nodes: [...cluster.nodes] }, ...LONG_TIMEOUT, ...options });
   },
   async rabbitmq(later) {
     const vhost = await newVhost();

@@ -8,7 +8,7 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../../internal/options.js';
-import { inParts } from '../../queue/index.js';
+import { GroupOrder, type InGroup, inParts, jobIn } from '../../queue/index.js';
 import {
   errorPatternOf,
   JOB_FILTER,
@@ -28,7 +28,7 @@ const READS_AT_ONCE = 3;
 /** Concurrent changes share their requests. Jobs of different kinds take different requests, and can overtake each other. */
 const CHANGES_AT_ONCE = { ofOneKind: 100, mixed: 10 };
 
-type SelectedJob = { readonly id: string; readonly queue: string; readonly kind: string };
+type SelectedJob = InGroup & { readonly id: string; readonly kind: string };
 
 /** Selects failed jobs. */
 export interface FailedJobsSelection extends JobFilter {
@@ -145,26 +145,38 @@ export class FailedSelection {
     return { groups: newestFirst.sort((a, b) => b.count - a.count), ...extent };
   }
 
-  /** Selects the jobs first, so that one that fails again meanwhile is not retried twice. The oldest is changed first. */
+  /**
+   * Selects the jobs first, so that one that fails again meanwhile is not retried twice. The oldest is changed first.
+   * With `keepsOrder`, no job overtakes another of its ordered group.
+   */
   async change(
     apply: (id: string, queue: string) => Promise<boolean | 'duplicate'>,
     { dryRun, onProgress, signal }: BulkOptions,
+    { keepsOrder = false } = {},
   ): Promise<BulkResult> {
     const jobs: SelectedJob[] = [];
     const { isComplete } = await this.#forEach(
-      ({ id, queue, name }, { header, body }) => {
+      ({ id, queue, name, group }, stored) => {
+        const { header, body } = stored;
         const kind = [name, header?.uniqueKey === null, mayHaveRecords(header?.v, body)].join();
-        jobs.push({ id, queue, kind });
+        // A summary may redact the name of a group.
+        jobs.push({
+          id,
+          queue,
+          kind,
+          group: keepsOrder && group !== null ? jobIn(stored)?.body.group : null,
+        });
       },
       () => signal?.aborted === true,
     );
     const result = { matched: jobs.length, changed: 0, duplicates: 0, isComplete };
     if (dryRun) return result;
     let done = 0;
+    const order = new GroupOrder(this.backend);
     // Two scans of a broker's queue would hide jobs from each other.
     for (const part of this.#scans ? inParts(jobs, { maxCount: 1 }) : concurrentParts(jobs.toReversed())) {
       if (signal?.aborted) return { ...result, isComplete: false };
-      for (const outcome of await Promise.all(part.map(({ id, queue }) => apply(id, queue))))
+      for (const outcome of await order.map(part, ({ id, queue }) => apply(id, queue)))
         if (outcome) result[outcome === true ? 'changed' : 'duplicates'] += 1;
       onProgress?.((done += part.length), jobs.length);
     }

@@ -109,7 +109,7 @@ export class MemoryFailedJobs {
   }
 }
 
-function stored({ id, entry, failure, run, failedAt }: FailedEntry): StoredFailedJob {
+function stored({ id, place, entry, failure, run, failedAt }: FailedEntry): StoredFailedJob {
   return {
     id,
     queue: entry.queue,
@@ -117,6 +117,7 @@ function stored({ id, entry, failure, run, failedAt }: FailedEntry): StoredFaile
     body: entry.body,
     failure,
     failedAt: new Date(failedAt),
+    place,
     ...(run && { run }),
   };
 }

@@ -200,6 +200,15 @@ function readRecord(queue: string, id: string, record: Buffer, largeBody: unknow
   const { header, body } = readMember(record.subarray(end), largeBody);
   return {
     time,
-    job: { id, queue, header, body, failure, failedAt: new Date(time / 1_000), ...(run && { run }) },
+    job: {
+      id,
+      queue,
+      header,
+      body,
+      failure,
+      failedAt: new Date(time / 1_000),
+      place: time,
+      ...(run && { run }),
+    },
   };
 }

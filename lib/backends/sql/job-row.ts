@@ -139,7 +139,7 @@ function numeric(value: unknown): unknown {
 }
 
 /** A rank that differs from the priority applies only until the job is reserved, so `rank` defaults to the priority. */
-function rawHeaderOf(row: SqlRow, rank: unknown = row['priority']): RawHeader {
+export function rawHeaderOf(row: SqlRow, rank: unknown = row['priority']): RawHeader {
   return {
     v: numeric(row['v']),
     serial: numeric(row['serial']),
@@ -224,6 +224,7 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
       stack,
     },
     failedAt: new Date(Number(row['failed_at'])),
+    place: Number(row['seq']),
     ...(run && { run }),
   };
 }

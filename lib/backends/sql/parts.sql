@@ -156,6 +156,15 @@ seq = any (array(
 -- version 0, with which any other job would have failed as undecodable.
 (case when v = 0 then cause <> 'undecodable' else substr(body, 1, 11) = '{"inboxRow"' end)
 
+-- name: mayHaveGroup
+-- A failed job whose body must be decoded to find its group. A grouped job has version 2, and its body may be stored as base64.
+(case when v = 2 then body like '%"group"%' or body like 'base64%' else false end)
+
+-- name: lockedFailedColumns
+-- What a retry reads of a failed job.
+seq, id, queue, v, serial, lease_seconds, priority, unique_key, @include isFailedInboxRow as is_inbox_row,
+case when @include mayHaveGroup then body end as body
+
 -- name: failedBody
 -- The body of a failed job, without the arguments of a large or an oversized row of the inbox. A few of those would fill the heap.
 case

@@ -18,7 +18,7 @@ import { hideUsualNames, NO_MARKS, Secrets, UNREDACTED } from '../../jobs/index.
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
-import { displayed } from '../../queue/index.js';
+import { displayed, inOrderOfFailure } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
@@ -217,7 +217,8 @@ const retryCommand = command({
     assertQueueNamed(queue, queues);
     if (ids !== undefined) {
       const jobs: { id: string; outcome: RetryOutcome }[] = [];
-      for (const id of ids) {
+      const selected = ids.map((id) => ({ id, queue: queues?.[0] }));
+      for (const { id } of await inOrderOfFailure(queue.connection.backend, selected)) {
         const outcome = await failed.retry(id, { queue: queues?.[0] });
         jobs.push({ id, outcome });
         terminal.print(`${id}: ${RETRY_OUTCOMES[outcome]}`);

@@ -13,6 +13,12 @@ export interface StoredFailedJob {
   readonly body: string | Uint8Array;
   readonly failure: Failure;
   readonly failedAt: Date;
+  /**
+   * Rises with each failure of a queue, and so orders those of one millisecond.
+   *
+   * @internal
+   */
+  readonly place?: number | undefined;
   /** The `run` of the settlement, if the backend keeps it. */
   readonly run?: JobRun | undefined;
 }
@@ -62,9 +68,11 @@ export interface FailedJobsBackend extends QueueBackend {
   /**
    * Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. With `serial`, a job
    * whose header has another one is `missing`. If a backend ignores that, two concurrent retries can both run the job.
+   * A grouped job joins the end of its group in the same atomic operation, and does not hold an ordered group until it starts.
    */
   retryFailed(id: string, queue?: string, serial?: number): Promise<RetryOutcome>;
   /**
+   * Requeues the jobs of a group in the order in which they failed.
    * Calls `onRetried` for each job that it has requeued, before it resolves. A backend may ignore that argument, but a tracked
    * job that is deleted during the call then keeps the status `waiting`.
    */

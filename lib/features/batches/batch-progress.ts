@@ -265,9 +265,8 @@ export class BatchProgress {
 
   async #retry(id: string, batch: BatchRecord, indexes: readonly number[]) {
     const failures = this.#records.parts(id, 'failure', batch);
-    const unknown = (error: Error): StoreOutcome => ({ status: 'unknown', error });
-    const retries = indexes.map((index) => this.#retries.retry(failures, String(index)).catch(unknown));
-    return { jobs: [], outcomes: (await Promise.all(retries)).map((each) => this.#logged(id, each ?? LOST)) };
+    const outcomes = await this.#retries.retry(failures, indexes.map(String));
+    return { jobs: [], outcomes: outcomes.map((each) => this.#logged(id, each ?? LOST)) };
   }
 
   #logged(id: string, outcome: StoreOutcome): StoreOutcome {

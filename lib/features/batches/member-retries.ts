@@ -7,7 +7,7 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
-import { isInBackend, jobIn, storeEach } from '../../queue/index.js';
+import { GroupOrder, isInBackend, jobIn, storeEach } from '../../queue/index.js';
 import { newJobOf, type Records, WithEffects } from '../../state/index.js';
 import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
 import { memberIdOf } from './batch-record.js';
@@ -27,14 +27,28 @@ export class MemberRetries {
     this.#tracker = tracker;
   }
 
-  /** It is safe to repeat. Returns null if the state store has lost the member. */
-  async retry(failures: Records<MemberFailure>, key: string): Promise<StoreOutcome | null> {
-    const { backend, keys } = this.#tracker.connection;
-    const { value: failure } = await failures.update(
-      key,
-      (stored) => stored && { ...(withRetry(stored.body, stored) ?? stored), isRetried: true },
+  /** It is safe to repeat. The outcome is null if the state store has lost the member. */
+  async retry(failures: Records<MemberFailure>, keys: readonly string[]): Promise<(StoreOutcome | null)[]> {
+    const unknown = (error: Error): StoreOutcome => ({ status: 'unknown', error });
+    const mark = (stored: MemberFailure | null) =>
+      stored && { ...(withRetry(stored.body, stored) ?? stored), isRetried: true as const };
+    const found = await Promise.all(
+      keys.map((key) => failures.update(key, mark).then(({ value }) => value, unknown)),
     );
-    if (failure === null) return null;
+    const members = found.flatMap((failure, place) =>
+      failure === null || 'status' in failure
+        ? []
+        : { failure, place, queue: failure.queue, group: failure.body.group },
+    );
+    const outcomes = found.map((each) => (each !== null && 'status' in each ? each : null));
+    await new GroupOrder(this.#tracker.connection.backend).map(members, async ({ failure, place }) => {
+      outcomes[place] = await this.#retry(failures, keys[place] as string, failure).catch(unknown);
+    });
+    return outcomes;
+  }
+
+  async #retry(failures: Records<MemberFailure>, key: string, failure: MemberFailure): Promise<StoreOutcome> {
+    const { backend, keys } = this.#tracker.connection;
     if ((await keys?.retake(newJobOf(failure))) === null) return { status: 'duplicate' };
     const markWaiting = await prepareRetry(this.#tracker, failure);
     await forgetReplaced(backend, failure);

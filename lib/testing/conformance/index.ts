@@ -21,6 +21,7 @@ import { malformedCases } from './malformed.cases.js';
 import { nameCases } from './names.cases.js';
 import { optionalCases } from './optional.cases.js';
 import { orderCases, priorityCases } from './order.cases.js';
+import { orderedCases } from './ordered.cases.js';
 import { permitCases } from './permits.cases.js';
 import { popCases } from './pop.cases.js';
 import { allOrNoneCases, pushCases } from './push.cases.js';
@@ -60,6 +61,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...permitCases,
   ...groupCases,
   ...limitCases,
+  ...orderedCases,
   ...chunkTurnCases,
   ...limitControlCases,
   ...optionalCases,

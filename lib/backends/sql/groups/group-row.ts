@@ -26,6 +26,9 @@ import type { SqlRow } from '../executor/sql-executor.js';
 export const GROUP_READY = 2e15;
 const GROUP_TIMED = 4e15;
 
+/** How long a frozen process can keep the lock of a queue on PostgreSQL and MySQL. */
+export const LONGEST_IDLE_MS = 5_000;
+
 /** About 30,000 years. A longer time would leave its range. */
 const LONGEST_MS = 1e15;
 
@@ -63,7 +66,7 @@ export interface GroupRow {
   pausedUntil: number;
   /** The start of a group's pause, or null if it is unknown, as in data of version 0.4.0. */
   pausedAt: number | null;
-  /** The id of the last job that started in an ordered group. It holds the group for as long as it exists. */
+  /** The id of the last job that started in an ordered group. It holds the group for as long as it exists. A retry clears it. */
   heldBy: string | null;
 }
 

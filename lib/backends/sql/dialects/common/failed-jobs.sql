@@ -64,7 +64,7 @@ limit kinetis_limit();
 
 -- name: lockFailed
 -- Locks and returns the failed jobs that still exist. On SQLite, the transaction already has the only write lock.
-select seq, id, queue, serial, unique_key, @include isFailedInboxRow as is_inbox_row from kinetis_queue_failed_jobs
+select @include lockedFailedColumns from kinetis_queue_failed_jobs
 where kinetis_seq_is_given() /*if postgresql: order by seq for update */;
 
 -- name: retryFailed

@@ -30,22 +30,24 @@ where seq = any (array(
 
 -- name: retryOneFailed
 -- Does the work of lockFailed, retryFailed and removeFailed for one job. A null serial matches any.
--- It only reports a failed row of the inbox, as is_inbox_row.
+-- It only reports a failed row of the inbox, or a job that may have a group, as is_left.
 -- Result: queue and is_retried, which is false if the job's unique key is held. There is no row if the job is missing.
 with
   failed as materialized (
-    select seq, id, queue, v, serial, lease_seconds, priority, unique_key, body, @include isFailedInboxRow as is_inbox_row
+    select
+      seq, id, queue, v, serial, lease_seconds, priority, unique_key, body,
+      @include isFailedInboxRow or @include mayHaveGroup as is_left
     from kinetis_queue_failed_jobs
     where id = :id and (:serial::bigint is null or serial = :serial::bigint) for update
   ),
   stored as (
     @include requeueFailed
     from failed
-    where not is_inbox_row and (select set_config('lock_timeout', '25ms', true)) is not null
+    where not is_left and (select set_config('lock_timeout', '25ms', true)) is not null
     on conflict (queue, unique_key) where unique_key is not null do nothing
     returning queue
   ),
   gone as (
     delete from kinetis_queue_failed_jobs where seq = (select seq from failed) and exists (select 1 from stored)
   )
-select queue, is_inbox_row, exists (select 1 from stored) as is_retried from failed;
+select queue, is_left, exists (select 1 from stored) as is_retried from failed;

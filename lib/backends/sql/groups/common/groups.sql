@@ -163,6 +163,10 @@ select group_name, due_at, turn, full_at, paused_until, last_turn, held_by
 from kinetis_queue_groups
 where group_name = :group and kinetis_is_queue(queue);
 
+-- name: forgetHolder
+-- Keeps a job that has failed from holding its ordered group when it is stored again.
+update kinetis_queue_groups set held_by = null where group_name = :group and kinetis_is_queue(queue) and held_by = :id;
+
 -- name: pausedGroups
 -- Returns the groups whose pause ends after a time. Their due_at does not tell, because a push moves it up.
 select group_name, paused_until, last_turn from kinetis_queue_groups

@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict';
+import { canBrowse, keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
+import { topic } from './conformance-case.js';
+import { at, expectSame } from './expect.js';
+import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
+import type { Session } from './session.js';
+
+const ORDERED = { limits: { perGroup: { concurrency: 1, ordered: true } } };
+const RETRIES = { ...ORDERED, failedJobs: 'yes' } as const;
+
+const ordered = topic('ordered groups', { groups: true });
+
+async function expectStart(s: Session, text: string): Promise<QueuedJob> {
+  return at(await expectStarts(s, text), 0);
+}
+
+async function expectRuns(s: Session, ...texts: string[]): Promise<void> {
+  for (const text of texts) await s.settler.ack(await expectStart(s, text));
+  await s.expectNothing('all jobs have run');
+}
+
+/** Fails these jobs as they start, and returns their ids. */
+async function failEach(s: Session, ...texts: string[]): Promise<string[]> {
+  const ids: string[] = [];
+  for (const text of texts) {
+    const job = await expectStart(s, text);
+    await s.fail(job);
+    ids.push(job.id);
+  }
+  return ids;
+}
+
+async function retry({ backend, queue }: Session, ids: readonly string[] | 'all'): Promise<void> {
+  assert.ok(keepsFailedJobs(backend));
+  if (ids === 'all') await backend.retryAllFailed(queue);
+  else for (const id of ids) expectSame(await backend.retryFailed(id, queue), 'retried', 'retryFailed()');
+}
+
+export const orderedCases = [
+  ordered(
+    'retried jobs join the end of a paused group at once, in the order of failure',
+    RETRIES,
+    async (s) => {
+      await pushGrouped(s, 'a1', 'a2', 'a3');
+      await failEach(s, 'a1', 'a2');
+      await pauseFor(s, 'a');
+      await retry(s, 'all');
+      await pushGrouped(s, 'a4');
+      expectSame(
+        at((await groupsOf(s).limitStatus(s.queue, 1)).largestGroups, 0).waiting,
+        4,
+        'the waiting jobs',
+      );
+      await s.passDelay();
+      await expectRuns(s, 'a3', 'a1', 'a2', 'a4');
+    },
+  ),
+
+  ordered(
+    'the last job that failed does not go first when its empty group is retried',
+    RETRIES,
+    async (s) => {
+      await pushGrouped(s, 'a1', 'a2', 'a3');
+      await retry(s, await failEach(s, 'a1', 'a2', 'a3'));
+      await failEach(s, 'a1', 'a2', 'a3');
+      await retry(s, 'all');
+      await expectRuns(s, 'a1', 'a2', 'a3');
+    },
+  ),
+
+  ordered('a retried job waits for the job that runs or waits for its next attempt', RETRIES, async (s) => {
+    await pushGrouped(s, 'a1', 'a2', 'a3', 'a4');
+    const ids = await failEach(s, 'a1', 'a2');
+    const holder = await expectStart(s, 'a3');
+    await retry(s, [at(ids, 0)]);
+    await s.expectNothing('a job of the group runs');
+    await s.settler.release(holder, s.delayed);
+    await retry(s, [at(ids, 1)]);
+    await s.expectNothing('a job of the group waits for its next attempt');
+    await s.passDelay();
+    await expectRuns(s, 'a3', 'a4', 'a1', 'a2');
+  }),
+
+  ordered('a retried job keeps its group, whatever it contains', { ...RETRIES, unique: true }, async (s) => {
+    const group = 'é "group":\\';
+    const large = 'x'.repeat(70_000);
+    await s.push('keyed', { group, uniqueKey: 'key' });
+    await s.push(large, { group });
+    await s.push('marked', { group, metadata: { group: 'other' } });
+    const texts = ['keyed', large, 'marked'];
+    await failEach(s, ...texts);
+    await retry(s, 'all');
+    expectSame(await s.pushKey('key', { group }), null, 'a push of the same key');
+    await s.push('last', { group });
+    await expectRuns(s, ...texts, 'last');
+  }),
+
+  ordered('a job whose key is in use stays failed', { ...RETRIES, unique: true }, async (s) => {
+    assert.ok(keepsFailedJobs(s.backend));
+    await s.push('a1', { group: 'a', uniqueKey: 'key' });
+    await pushGrouped(s, 'a2');
+    await failEach(s, 'a1', 'a2');
+    await s.push('a3', { group: 'a', uniqueKey: 'key' });
+    expectSame({ ...(await s.backend.retryAllFailed(s.queue)) }, { retried: 1, duplicates: 1 }, 'the result');
+    await expectRuns(s, 'a3', 'a2');
+  }),
+
+  ordered('a delayed job keeps its place when it is promoted', { ...ORDERED, browse: true }, async (s) => {
+    assert.ok(canBrowse(s.backend));
+    const ids = await s.pushAll(['a1', 'a2'], { group: 'a', delaySeconds: s.leaseSeconds * 10 });
+    await pushGrouped(s, 'a3');
+    for (const id of ids.toReversed()) await s.backend.promoteJob(s.queue, id);
+    await expectRuns(s, 'a1', 'a2', 'a3');
+  }),
+];
