@@ -40,6 +40,11 @@ export interface FailSettlement {
   readonly failure: Failure;
   /** A backend that keeps it lets operators find failed jobs by worker and version. */
   readonly run?: JobRun | undefined;
+  /**
+   * In the same atomic operation, holds the job's ordered group for this long, or until `releaseGroup()`. Only a backend with
+   * that method gets it. The hold is separate from the group's pause, and neither ends the other.
+   */
+  readonly holdGroupSeconds?: number | undefined;
 }
 
 /** Makes the lease end `seconds` from now, even if that is sooner. The receipt stays valid. */

@@ -79,6 +79,7 @@ export class Settler {
           operation: 'fail',
           receipt,
           failure: failureOf(verdict.error, verdict.cause, secrets?.forStorage),
+          ...(verdict.holdGroupSeconds !== undefined && { holdGroupSeconds: verdict.holdGroupSeconds }),
         };
     }
   }

@@ -199,6 +199,20 @@ export const SAME_WORK: Record<string, Scenario> = {
     await ran(2);
   },
 
+  async 'a failure and its retry in an ordered group'({ site, queue, admin }) {
+    let isDown = true;
+    const { job, ran } = site.handler(() => isDown && admin.pauseGroup('in-order', 'now').then(fail));
+    const id = await queue.push(job, { queue: 'in-order', group: 'now', maxAttempts: 1, track: false });
+    await ran(1);
+    isDown = false;
+    await site.until(
+      'the retry',
+      async () => (await admin.failed.retry(id, { queue: 'in-order' })) === 'retried',
+    );
+    await admin.resumeGroup('in-order', 'now');
+    await ran(2);
+  },
+
   'clear() of a small queue': clearSmallQueue,
 
   async 'connectionCheck()'({ health }) {

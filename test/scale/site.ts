@@ -37,6 +37,7 @@ const LIMITS = {
   limited: { concurrency: 5, rate: { max: 1_000, perSeconds: 1 } },
   tenants: { perGroup: { concurrency: 1, rate: { max: 100, perSeconds: 1 } } },
   ordered: { perGroup: { concurrency: 1, ordered: true } },
+  'in-order': { perGroup: { concurrency: 1, ordered: true } },
   later: { perGroup: { concurrency: 1 } },
   'fleet-rate': { rate: { max: 20, perSeconds: 1, burst: 1 } },
   'fleet-groups': { perGroup: { concurrency: 1 } },
@@ -79,6 +80,8 @@ export class Site {
       task(job: Task, delivery: JobDelivery) {
         return handle(job.data, delivery);
       }
+      @kinetis.OnJobFailed(Task)
+      failed(_job: Task): void {}
     }
 
     @Injectable()

@@ -54,7 +54,12 @@ const ON_JOB = {
 };
 
 const ON_QUEUE = {
-  retryAll: ({ admin }) => admin.failed.retryAll(QUEUE),
+  retryAll: ({ admin, usesFilter }) =>
+    usesFilter
+      ? admin.failed
+          .retryMatching(QUEUE)
+          .then(({ changed, duplicates }) => ({ retried: changed, duplicates }))
+      : admin.failed.retryAll(QUEUE),
   flush: ({ admin }) => admin.failed.flush(QUEUE),
   clear: ({ clearable }) => clearable.clear('default'),
   pause: ({ admin }) => admin.pause('default'),

@@ -174,7 +174,10 @@ export class Cluster {
 
   async #withoutNest(connections, methods) {
     const client = await connectQueue(connections, { logger: this.#logger });
-    const onFailed = (_job, _error, { id }) => this.#report({ id, event: 'onFailed' });
+    const onFailed = (_job, _error, { id }) => {
+      this.#report({ id, event: 'onFailed' });
+      return this.handlers.failed(id);
+    };
     for (const [Class, handler, options] of methods) client.handle(Class, handler, { ...options, onFailed });
     return client;
   }

@@ -126,6 +126,17 @@ export class Handlers {
     return this.#result(job);
   }
 
+  /** The job's `@OnJobFailed()` method. */
+  async failed(id: string) {
+    const [job] = this.ledger.withId(id);
+    if (!job?.plan.hookMs) return;
+    const hook = { at: clock.now, endedAt: Infinity };
+    job.hooks.push(hook);
+    this.ledger.tag('failure-hook', job);
+    await sleep(job.plan.hookMs);
+    hook.endedAt = clock.now;
+  }
+
   async middleware({ id, signal }: JobDelivery, next: () => Promise<unknown>) {
     const job = this.ledger.withId(id).find(({ deliveries }) => deliveries.length > 0);
     if (job.plan.middleware) await this.#run({ job, type: 'middleware' }, job.plan.middleware, signal);

@@ -104,6 +104,8 @@ export class Job {
   readonly stepResults: StepResult[] = [];
   /** Each stay among the failed jobs. */
   readonly failures: { at: number; endedAt: number; cause: string; error: string }[] = [];
+  /** The calls of its `@OnJobFailed()` method, if that takes time. */
+  readonly hooks: { at: number; endedAt: number }[] = [];
   /** Log entries, events and callbacks. */
   readonly reports: { at: number; event: string; step?: string }[] = [];
   readonly waits: { step: StepPlan; at: number; endedAt: number; signal?: string; name?: string }[] = [];

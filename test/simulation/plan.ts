@@ -26,7 +26,7 @@ export const SCENE_VOCABULARY = {
     'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys',
   ),
   mishaps: words('meetings brokenFlows lateClaims blindPushes lateTallies blockedLoops'),
-  controls: words('throttle pauseGroup clearGroup setLimits suspend'),
+  controls: words('throttle pauseGroup clearGroup setLimits suspend failure-hook'),
   batches: words('collector'),
   applications: words('postponed'),
   encryption: words('encrypted missing-key unmarked-worker from-chunk from-flow from-child from-result'),
@@ -79,6 +79,8 @@ export interface JobPlan extends Code {
   steps?: StepPlan[];
   middleware?: Code;
   hasProgress?: true;
+  /** How long its `@OnJobFailed()` method takes. */
+  hookMs?: number;
   /** Its producer waits for its result. */
   awaited?: true;
   /** In a batch, it forms a chain with the job before it. */

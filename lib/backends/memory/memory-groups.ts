@@ -17,7 +17,7 @@ import {
   type Rate,
   roomOf,
 } from '../../contract/index.js';
-import { type MemoryEntry, ReadyJobs } from './memory-entry.js';
+import { type MemoryEntry, type MemoryReceipt, ReadyJobs } from './memory-entry.js';
 
 /** The concurrency, the rate and the timed pause of a queue or of a group. */
 export class Limit {
@@ -91,6 +91,8 @@ class Group {
   size = 0;
   /** With strict order, the job that has started and not finished. It is never in `ready`. */
   holder: MemoryEntry | null = null;
+  /** With strict order, the failed delivery that the group waits for, and until when. */
+  hold: { readonly receipt: MemoryReceipt; readonly until: number } | null = null;
   /** Its place in line, or null if it is not in line. */
   turn: number | null = null;
   /** When its earliest timer fires. */
@@ -100,6 +102,10 @@ class Group {
     readonly name: string | undefined,
     readonly limit: Limit,
   ) {}
+
+  get heldUntil(): number {
+    return this.hold?.until ?? -Infinity;
+  }
 
   get hasNext(): boolean {
     return this.holder === null ? this.ready.size > 0 : this.holder.state === 'ready';
@@ -225,6 +231,18 @@ export class MemoryGroups {
     this.#getInLine(group);
   }
 
+  holdUntil(receipt: MemoryReceipt, until: number): void {
+    const { group } = receipt.entry;
+    if (group !== undefined && this.#settings?.ordered === true) this.#group(group).hold = { receipt, until };
+  }
+
+  release(receipt: MemoryReceipt): void {
+    const group = this.#groups.get(receipt.entry.group ?? '');
+    if (group?.hold?.receipt !== receipt) return;
+    group.hold = null;
+    this.#getInLine(group);
+  }
+
   change(settings: LimitSettings['perGroup'], now: number): void {
     this.#settings = settings;
     for (const group of this.#groups.values()) {
@@ -264,12 +282,12 @@ export class MemoryGroups {
   }
 
   statusOf(group: string, now: number): GroupStatus {
-    const { size, limit, holder } = this.#groups.get(group) ?? new Group(group, new Limit());
+    const { size, limit, holder, heldUntil } = this.#groups.get(group) ?? new Group(group, new Limit());
     return {
       group,
       waiting: size - limit.running,
       running: limit.running,
-      heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' ? 'order' : null),
+      heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' || heldUntil > now ? 'order' : null),
     };
   }
 
@@ -294,17 +312,18 @@ export class MemoryGroups {
       this.#getInLine(due.group);
     }
     for (let group = this.#line.peek(); group !== undefined; group = this.#line.peek()) {
-      if (group.hasNext && group.limit.heldBy(now) === null) return group;
+      if (group.hasNext && group.limit.heldBy(now) === null && group.heldUntil <= now) return group;
       this.#leaveLine(group);
-      if (group.hasNext) this.#wake(group, group.limit.opensAt);
+      if (group.hasNext) this.#wake(group, Math.max(group.limit.opensAt, group.heldUntil));
       else if (group.size === 0) this.#forget(group, now);
     }
     return undefined;
   }
 
-  /** An empty group is kept while its rate or its pause would still delay a new job. */
+  /** An empty group is kept while its rate, its pause or its hold would still delay a new job. */
   #forget(group: Group, now: number): void {
-    if (group.limit.expiresAt > now) return this.#wake(group, group.limit.expiresAt);
+    const expiresAt = Math.max(group.limit.expiresAt, group.heldUntil);
+    if (expiresAt > now) return this.#wake(group, expiresAt);
     group.wakesAt = Infinity;
     if (group.name !== undefined) this.#groups.delete(group.name);
   }

@@ -186,6 +186,14 @@ export class MemoryQueue {
     else if (this.hasLimits) this.#limit.pauseUntil(time, now);
   }
 
+  holdGroup(receipt: MemoryReceipt, until: number): void {
+    this.#ready.holdUntil(receipt, until);
+  }
+
+  releaseGroup(receipt: MemoryReceipt): void {
+    this.#ready.release(receipt);
+  }
+
   resumeGroup(group: string): void {
     this.#ready.resume(group);
   }

@@ -122,6 +122,7 @@ function settleArguments(settlement: Settlement): Argument[] {
         token,
         JSON.stringify({ ...settlement.failure, run: settlement.run }),
         randomBytes(16).toString('hex'),
+        settlement.holdGroupSeconds === undefined ? '' : delayMsOf(settlement.holdGroupSeconds),
       ];
     default: {
       const { attempts, deferrals, graceRounds, rank } = settlement.changes;

@@ -217,6 +217,11 @@ state = 0
 concat_ws(',', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
 queue, lease_seconds, unique_key, body
 
+-- name: heldUntil
+-- When the hold of the group of the row `turns` ends, or null if it has none. holds: see holdsOf().
+select holds.due_at from kinetis_queue_groups holds /*if mysql: force index (primary) */
+where holds.group_name = turns.group_name and /*if postgresql: (holds.queue = :holds) is true */ /*if mysql sqlite: holds.queue = :holds */
+
 -- name: holderRetryInMs
 -- How long the job that holds the ordered group of the row `turns` is still delayed. `+ 0` keeps the planner on the id.
 select jobs.due_at - kinetis_group_timed() - kinetis_now()

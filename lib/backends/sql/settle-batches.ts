@@ -7,6 +7,7 @@ import {
 } from '../../contract/index.js';
 import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlSession, waitedInVain } from './executor/sql-executor.js';
+import { holdGroups, holdsGroup } from './groups/group-holds.js';
 import { returnsToGroup, settleWithGroups } from './groups/grouped-jobs.js';
 import { asSqlReceipt, SqlReceipt } from './job-row.js';
 import { noFreeConnection, translateError } from './server-errors.js';
@@ -104,10 +105,17 @@ function settle(
   dialect: SqlDialect,
   entries: readonly FencedSettlement[],
 ): Promise<readonly boolean[]> {
-  if (!entries.some(returnsToGroup)) return settleWithFollowUps(session, dialect, entries);
-  return session.atomically(() =>
-    settleWithGroups(session, dialect, entries, (given) => settleWithFollowUps(session, dialect, given)),
-  );
+  const plain = (given: readonly FencedSettlement[]) => settleWithFollowUps(session, dialect, given);
+  if (!entries.some((entry) => returnsToGroup(entry) || holdsGroup(entry))) return plain(entries);
+  return session.atomically(async () => {
+    const applied = await settleWithGroups(session, dialect, entries, plain);
+    await holdGroups(
+      session,
+      dialect,
+      entries.filter((_, index) => applied[index]),
+    );
+    return applied;
+  });
 }
 
 /** Settles, and stores the follow-ups of each applied ack in the same transaction. */

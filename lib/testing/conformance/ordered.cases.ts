@@ -36,6 +36,15 @@ async function retry({ backend, queue }: Session, ids: readonly string[] | 'all'
   else for (const id of ids) expectSame(await backend.retryFailed(id, queue), 'retried', 'retryFailed()');
 }
 
+/** Fails the job, and holds its group. Returns the release, or null if the backend has no holds. */
+async function failAndHold(s: Session, job: QueuedJob, holdGroupSeconds = s.leaseSeconds * 10) {
+  const backend = groupsOf(s);
+  if (backend.releaseGroup === undefined) return null;
+  const verdict = { action: 'fail', error: new Error('failed'), cause: 'fatal', holdGroupSeconds } as const;
+  await s.settler.attempt(job, s.settler.settlementOf(job, verdict));
+  return backend.releaseGroup.bind(backend, job.handle);
+}
+
 export const orderedCases = [
   ordered(
     'retried jobs join the end of a paused group at once, in the order of failure',
@@ -111,5 +120,67 @@ export const orderedCases = [
     await pushGrouped(s, 'a3');
     for (const id of ids.toReversed()) await s.backend.promoteJob(s.queue, id);
     await expectRuns(s, 'a1', 'a2', 'a3');
+  }),
+
+  ordered('a failure holds only its own group, until the release', ORDERED, async (s) => {
+    await pushGrouped(s, 'a1', 'a2');
+    const release = await failAndHold(s, await expectStart(s, 'a1'));
+    if (release === null) return;
+    await s.expectCounts({ ready: 1, delayed: 0, reserved: 0 });
+    await s.expectNothing('the group is held');
+    const { largestGroups } = await groupsOf(s).limitStatus(s.queue, 1);
+    expectSame(largestGroups, [{ group: 'a', waiting: 1, running: 0, heldBy: 'order' }], 'the status');
+    await pushGrouped(s, 'a3', 'b1');
+    await expectRuns(s, 'b1');
+    await release();
+    await expectRuns(s, 'a2', 'a3');
+  }),
+
+  ordered('a hold outlives the last job of its group, and the retry of that job', RETRIES, async (s) => {
+    await pushGrouped(s, 'a1');
+    const release = await failAndHold(s, await expectStart(s, 'a1'));
+    if (release === null) return;
+    await s.expectNothing('the queue is empty');
+    await pushGrouped(s, 'a2');
+    await retry(s, 'all');
+    await s.expectNothing('the group is held');
+    await release();
+    await expectRuns(s, 'a2', 'a1');
+  }),
+
+  ordered('a hold ends by itself, and its late release leaves the next hold alone', ORDERED, async (s) => {
+    await pushGrouped(s, 'a1', 'a2', 'a3');
+    const late = await failAndHold(s, await expectStart(s, 'a1'), s.delaySeconds);
+    if (late === null) return;
+    await s.expectNothing('the group is held');
+    await s.passDelay();
+    const release = await failAndHold(s, await expectStart(s, 'a2'));
+    await late();
+    await s.expectNothing('the second failure holds the group');
+    await release?.();
+    await expectRuns(s, 'a3');
+  }),
+
+  ordered('a stale failure holds nothing', ORDERED, async (s) => {
+    await pushGrouped(s, 'a1', 'a2');
+    const job = await expectStart(s, 'a1');
+    await s.settler.release(job);
+    await failAndHold(s, job);
+    await expectRuns(s, 'a1', 'a2');
+  }),
+
+  ordered('a resume does not end a hold, and a release does not end a pause', ORDERED, async (s) => {
+    const controls = groupsOf(s).limitControls?.();
+    await pushGrouped(s, 'a1', 'a2');
+    const release = await failAndHold(s, await expectStart(s, 'a1'));
+    if (release === null || controls === undefined) return;
+    await controls.pauseGroup(s.queue, 'a');
+    await controls.resumeGroup(s.queue, 'a');
+    await s.expectNothing('the group is held');
+    await controls.pauseGroup(s.queue, 'a');
+    await release();
+    await s.expectNothing('the group is paused');
+    await controls.resumeGroup(s.queue, 'a');
+    await expectRuns(s, 'a2');
   }),
 ];

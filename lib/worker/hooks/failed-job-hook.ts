@@ -1,28 +1,57 @@
+import { hasGroups, limitsOf, type QueuedJob } from '../../contract/index.js';
 import { isLocked } from '../../encryption/index.js';
 import { orUndefined } from '../../internal/or-undefined.js';
 import type { JobDefinition } from '../../jobs/index.js';
-import type { Feature, HeldDelivery } from '../../queue/index.js';
+import {
+  type Feature,
+  type HeldDelivery,
+  ignoreOutage,
+  type QueueConnection,
+  type Verdict,
+} from '../../queue/index.js';
 import { rebuild } from '../delivery/verdict.js';
 import type { WorkerLog } from '../report/log.js';
 
-/** Calls a job's `@OnJobFailed()` method after a permanent failure. An error of that method is only logged. */
-export function failedJobHook(log: WorkerLog): Feature {
-  const call = async (delivery: HeldDelivery, definition: JobDefinition, error: unknown): Promise<void> => {
+type Failed = Extract<Verdict, { action: 'fail' }>;
+
+/** The longest time for which an ordered group waits for `@OnJobFailed()`, from when the failure is stored. */
+const HOLD_GROUP_SECONDS = 30;
+
+/**
+ * Calls a job's `@OnJobFailed()` method after a permanent failure. An error of that method is only logged. The job's ordered
+ * group waits for it, because the method may pause that group, and any worker could otherwise start the next job first.
+ */
+export function failedJobHook({ backend, settings }: QueueConnection, log: WorkerLog): Feature {
+  const releaseGroup = hasGroups(backend) ? backend.releaseGroup?.bind(backend) : undefined;
+  const isOrdered = ({ queue, body }: QueuedJob): boolean =>
+    body.group !== undefined && limitsOf(settings.limits, queue)?.perGroup?.ordered === true;
+  const call = async (delivery: HeldDelivery, definition: JobDefinition, verdict: Failed): Promise<void> => {
     const { job, scope, secrets } = delivery;
     try {
       const instance = instanceOf(delivery, definition);
-      if (instance !== null) await scope?.failed?.(instance, error);
+      if (instance !== null) await scope?.failed?.(instance, verdict.error);
     } catch (failure) {
       log.observerFailed(`${definition.name}.failed`, failure, job, secrets);
     }
+    // If the server does not respond, the hold ends by itself.
+    if (verdict.holdGroupSeconds !== undefined) await releaseGroup?.(job.handle).catch(ignoreOutage);
   };
+  const holdGroup: Feature['afterRun'] = (delivery, verdict) =>
+    callsHook(delivery, verdict) && isOrdered(delivery.job)
+      ? { ...verdict, holdGroupSeconds: HOLD_GROUP_SECONDS }
+      : undefined;
   return {
+    ...(releaseGroup && { afterRun: holdGroup }),
     afterSettle(delivery, verdict) {
       const { definition } = delivery;
-      if (verdict.action !== 'fail' || definition === null || !delivery.scope?.failed) return undefined;
-      return delivery.withinSpan(() => call(delivery, definition, verdict.error));
+      if (!callsHook(delivery, verdict) || definition === null) return undefined;
+      return delivery.withinSpan(() => call(delivery, definition, verdict));
     },
   };
+}
+
+function callsHook({ definition, scope }: HeldDelivery, verdict: Verdict): verdict is Failed {
+  return verdict.action === 'fail' && definition !== null && scope?.failed !== undefined;
 }
 
 /** A job can fail before it was rebuilt, as at the crash limit. If it cannot be rebuilt, there is no method to call. */

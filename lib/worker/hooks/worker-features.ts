@@ -39,7 +39,7 @@ export function workerFeatures(
     crashLimit(options.crashAllowance, backend.capabilities, log),
     alone,
     chunks,
-    failedJobHook(log),
+    failedJobHook(connection, log),
     runTimers(connection, log),
     showQueues(connection, worker),
     pausedQueues(backend, options.queues, log),

@@ -22,6 +22,20 @@ export const simulationMutants: SourceMutants = {
     patches: patch('keys/keyed-pushes', '!canPlaceBehind(entry, found)', 'true'),
     caughtBy: { simulation: 'overtaken' },
   },
+  'an ordered group does not wait for a failure hook': {
+    patches: [
+      {
+        file: 'lib/worker/hooks/failed-job-hook.ts',
+        find: '&& isOrdered(delivery.job)',
+        replace: '&& false',
+      },
+    ],
+    caughtBy: { simulation: 'hook-overtaken' },
+  },
+  'retryMatching() retries the jobs of an ordered group concurrently': {
+    patches: [{ file: 'lib/api/stored-jobs.ts', find: 'keepsOrder: true', replace: 'keepsOrder: false' }],
+    caughtBy: { simulation: 'retry-overtaken' },
+  },
   'a retry repeats a child that was cancelled after its start': {
     patches: patch('steps/children', "cancelled: 'keep'", "cancelled: 'replace'"),
     caughtBy: { simulation: 'child-repeated' },

@@ -33,6 +33,13 @@ export const sqlMutants: SourceMutants = {
       cases: ['settlement: of two entries of a batch that ack one delivery, one is stale'],
     },
   },
+  'sql takes a retried job for the holder of its ordered group': {
+    patches: [{ file: 'lib/backends/sql/groups/retried-jobs.ts', find: 'id === heldBy', replace: 'false' }],
+    caughtBy: {
+      suite: 'sqlite',
+      cases: ['ordered groups: the last job that failed does not go first when its empty group is retried'],
+    },
+  },
   'sql loses the follow-ups of an ack': {
     patches: [
       {

@@ -1,4 +1,4 @@
-// Chains, batches and flows.
+// Chains, batches and flows, and the failed jobs of ordered groups.
 import { CALLBACKS } from '../actions.js';
 import { type Action, broken, type Job, type Ledger } from '../ledger.js';
 import { dependenciesOf, mayBeRemoved } from './jobs.js';
@@ -78,4 +78,37 @@ export function* batchesEnd(ledger: Ledger) {
     )
       yield broken`wrong-callback: The callbacks of the ${push.type} of ${jobs} do not fit its state, ${state}.`;
   }
+}
+
+function orderedGroupsOf({ jobs, settings }: Ledger) {
+  const grouped = settings.limits?.perGroup?.ordered ? jobs.filter(({ plan }) => plan.options.group) : [];
+  return Map.groupBy(grouped, ({ plan }) => plan.options.group).values();
+}
+
+export function* hooksHoldGroups(ledger: Ledger) {
+  for (const jobs of orderedGroupsOf(ledger))
+    for (const job of jobs)
+      for (const hook of job.hooks) {
+        const failedAt = job.runs.findLast(({ at }) => at <= hook.at)?.endedAt ?? hook.at;
+        const early = jobs.find(({ runs }) => runs.some(({ at }) => at > failedAt && at < hook.endedAt));
+        if (early) yield broken`hook-overtaken: ${early} starts before the failure hook of ${job} has ended.`;
+      }
+}
+
+export function* retriesKeepOrder(ledger: Ledger) {
+  for (const { at, endedAt } of ledger.actions.filter(({ type }) => type === 'retryAll'))
+    for (const jobs of orderedGroupsOf(ledger)) {
+      // A job with a key may have to wait for the owner of that key.
+      const retried = jobs.flatMap((job) => {
+        const stay = job.failures.find(
+          (each) => each.at < at && each.endedAt >= at && each.endedAt <= endedAt,
+        );
+        const run = stay && !job.key && job.runs.find((each) => each.at >= stay.endedAt);
+        return run ? { job, failedAt: stay.at, ranAt: run.at } : [];
+      });
+      for (const { job, failedAt, ranAt } of retried) {
+        const later = retried.find((each) => each.failedAt > failedAt && each.ranAt < ranAt);
+        if (later) yield broken`retry-overtaken: ${job} runs after ${later.job}, which failed later.`;
+      }
+    }
 }

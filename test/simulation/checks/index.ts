@@ -4,7 +4,7 @@ import { attemptsAreExact } from './attempts.js';
 import { batchStatesAreExact, dependentsWait } from './batch-states.js';
 import { badJobsFailAlone } from './crashes.js';
 import { backlogsShrink, burstsAreExact, burstsJoinLiveJobs } from './debounce.js';
-import { batchesEnd, orderInGroups } from './groups.js';
+import { batchesEnd, hooksHoldGroups, orderInGroups, retriesKeepOrder } from './groups.js';
 import { jobsEnd, outcomesAgree } from './jobs.js';
 import { duplicatesHaveHolders, keysAreExact, keysHaveOneOwner, lastPushesRun } from './keys.js';
 import { groupsKeepOrder, limitsHold, pausesHold } from './limits.js';
@@ -38,7 +38,7 @@ export const GUARANTEES = {
   'Outcomes agree':
     'ran-again taken-back too-many-attempts outcome-changed wrong-result wrong-event wrong-count count-went-back wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
-  'Limits hold': 'over-concurrency over-rate overtaken retry-unlimited',
+  'Limits hold': 'over-concurrency over-rate overtaken hook-overtaken retry-overtaken retry-unlimited',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
   'Secrets are encrypted': 'secret-stored secret-logged',
 };
@@ -76,6 +76,8 @@ const STRICT = [
   dependentsWait,
   dueTimesAreExact,
   groupsKeepOrder,
+  hooksHoldGroups,
+  retriesKeepOrder,
   progressIsPrompt,
   limitsLetJobsStart,
 ];

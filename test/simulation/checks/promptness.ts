@@ -113,6 +113,7 @@ export function* limitsLetJobsStart(ledger: Ledger) {
     ...ledger.actions.map(({ at }) => at),
     ...pausesOf(ledger).map(({ until }) => until),
     ...ledger.runs.flatMap((run) => [run.endedAt, ...endsOfWait(run)]),
+    ...ledger.jobs.flatMap(({ hooks }) => hooks.map(({ endedAt }) => endedAt)),
     ...ledger.jobs.flatMap(({ entries }) => entries.map(({ at }) => at + MOMENT_MS)),
   ];
   for (const run of ledger.runs) {

@@ -62,6 +62,23 @@ export function orderedGroups(scene: Scene) {
     if (scene.chance(key ? 0.25 : 0.1)) scene.act('cancel', job);
   });
   if (scene.chance(0.5)) joinAfterCancellation(scene);
+  if (scene.chance(0.5)) outage(scene);
+}
+
+/** Each job of a group fails permanently, some with a slow hook. An operator then retries them all. */
+function outage(scene: Scene) {
+  const create = () =>
+    scene.job(
+      { does: ['fail'], hookMs: scene.maybe(0.5, 300) },
+      { group: 'w', track: scene.maybe(0.4, true) },
+    );
+  const jobs = scene.some(3, 5, create);
+  scene.add('pushMany', { jobs });
+  scene.add('retryAll', {
+    when: { job: jobs.at(-1).name, moment: 'failure' },
+    afterMs: scene.pick([1, 1_000]),
+    options: { usesFilter: scene.maybe(0.7, true) },
+  });
 }
 
 /** Pushes join a job that is cancelled while it runs, and another job of the group follows them. */

@@ -51,6 +51,8 @@ export interface LogLine {
 export interface ScopeHooks {
   open?: (delivery: JobDelivery) => void;
   dispose?: () => void | Promise<void>;
+  /** Stands for the job's `@OnJobFailed()` method. */
+  failed?: DeliveryScope['failed'];
 }
 
 /** A worker whose events and logs are recorded. It uses the scripted backend by default. */
@@ -143,6 +145,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
             this.begun.push(labelled.label);
             return this.handler(delivery, labelled);
           },
+          failed: this.hooks.failed,
           resolve: async () => audit,
           dispose: async () => {
             this.disposed += 1;

@@ -21,6 +21,7 @@ local sizes = wanted > 0 and redis.call('ZREVRANGE', GROUP_SIZES, 0, wanted + ma
 if ARGV[4] then sizes = { ARGV[4], redis.call('ZSCORE', GROUP_SIZES, ARGV[4]) or '0' } end
 for i = 1, #sizes, 2 do
   local permits = permits_of(sizes[i], false, -1)
-  answer[#answer + 1] = row(sizes[i], sizes[i + 1], permits, permits_of(sizes[i], true, -1) - permits)
+  local holds = permits_of(sizes[i], true, -1) - permits + (timer('held', sizes[i]) > now and 1 or 0)
+  answer[#answer + 1] = row(sizes[i], sizes[i + 1], permits, holds)
 end
 return answer

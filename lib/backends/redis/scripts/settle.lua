@@ -1,16 +1,17 @@
 -- Settles or extends deliveries of one queue. A stale settlement writes nothing.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, failed-index, bodies, place, limits, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, failed-index, bodies, place, limits, timers, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
 -- ARGV: how long failed jobs are kept in ms (empty: none are kept), how many are kept, then for each settlement its
 -- operation and token, and
 --   ack:    number of follow-ups, 8 for each (see parts/store-job.lua)
 --   return: delay in ms, then attempts, deferrals, graceRounds and rank, each empty if it is unchanged, and the group
 --           that a plain job joins (or empty)
 --   append: the same, and a plain job loses its place
---   fail:   the failure as JSON, and a spare id in case the job's id is missing or in use
+--   fail:   the failure as JSON, a spare id in case the job's id is missing or in use, and the ms for which its
+--           group is held (or empty)
 --   extend: ms from now
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
--- @include packed, locators-key, now, member, locate, ready, groups, store-job, failed, notes, ended, delivery, end-job, when-full
+-- @include packed, locators-key, now, member, locate, ready, groups, group-hold, store-job, failed, notes, ended, delivery, end-job, when-full
 run_when_full()
 local max_age, max_count = tonumber(ARGV[1]), tonumber(ARGV[2])
 local settle = {}
@@ -71,11 +72,12 @@ function settle.fail(token, i, member)
       keep_failed(job, member, ARGV[i], ARGV[i + 1])
       has_failed = true
     end
+    if ARGV[i + 2] ~= '' and group_of(token) then hold_group(token, now + tonumber(ARGV[i + 2])) end
     finish(token)
     note_end(job, max_age ~= nil)
     if job then free(job, max_age ~= nil) end
   end
-  return i + 2
+  return i + 3
 end
 
 function settle.extend(token, i, member)

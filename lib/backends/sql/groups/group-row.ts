@@ -8,6 +8,10 @@
 // | Its limits   | Empty       | Version | `changedAt` | `expiresAt`    |           |             | JSON     |
 // | Its override | `override/` |         | Its time    |                |           |             | JSON     |
 // | Its pause    | `pause/`    |         |             | `pausedUntil`  |           | `pausedAt`  |          |
+//
+// After a failure, an ordered group can have a second row, for its hold. Its `queue` is from `holdsOf()`, `due_at` is when the
+// hold ends, and `held_by` is the token of the failed delivery. It is written without the queue's lock.
+import { hash } from 'node:crypto';
 import {
   latestFullAt,
   nextStartAt,
@@ -81,6 +85,11 @@ export interface QueueRow extends GroupRow {
 
 /** The values of the column `queue` for the rows with settings. `snapshot` has the first two as well. */
 export const SETTINGS = { limits: '', override: 'override/', pause: 'pause/' } as const;
+
+/** Returns the value of the column `queue` for the holds of a queue's groups. The column has no room for a prefix and a name. */
+export function holdsOf(queue: string): string {
+  return `hold/${hash('sha1', queue, 'base64url')}`;
+}
 
 /** A row as the statement `save` takes it. */
 export type Columns = readonly [

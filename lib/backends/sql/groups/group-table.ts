@@ -2,6 +2,7 @@ import {
   burstOf,
   intervalMs,
   jobNameIn,
+  type LimitSettings,
   latestFullAt,
   MAX_PAUSED_GROUPS,
   type Override,
@@ -26,6 +27,7 @@ import {
   columnsOf,
   type GroupRow,
   groupRowOf,
+  holdsOf,
   limitsColumns,
   numberOrNull,
   overrideColumns,
@@ -151,9 +153,16 @@ export class GroupTable {
   }
 
   /** Returns the next groups in line that are below their concurrency. */
-  candidates(now: number, concurrency: number | undefined, limit: number): Promise<readonly SqlRow[]> {
-    const values = { queue: this.#queue, now, concurrency: Math.min(concurrency ?? 0, 2 ** 31 - 1), limit };
-    return all(this.#session, this.#sql.candidates, values);
+  candidates(now: number, limits: LimitSettings['perGroup'], limit: number): Promise<readonly SqlRow[]> {
+    const [queue, concurrency] = [this.#queue, Math.min(limits?.concurrency ?? 0, 2 ** 31 - 1)];
+    const order = limits?.ordered ? { ordered: 1, holds: holdsOf(queue) } : { ordered: 0, holds: '' };
+    return all(this.#session, this.#sql.candidates, { queue, now, concurrency, limit, ...order });
+  }
+
+  /** Deletes the holds of these groups that have expired, because their workers have crashed or are still busy. */
+  async dropExpiredHolds(groups: readonly string[]): Promise<void> {
+    for (const group of groups)
+      await run(this.#session, this.#sql.release, { queue: holdsOf(this.#queue), group, token: '' });
   }
 
   /** Returns the first `limit` ready jobs of each group, in the order of delivery. */
@@ -308,12 +317,12 @@ export class GroupTable {
 
   /** Returns a row like those of `largest()`. It counts up to `limit` jobs in each state. */
   async count(name: string, limit: number): Promise<SqlRow> {
-    const values = { queue: this.#queue, group: name, limit };
+    const values = { queue: this.#queue, holds: holdsOf(this.#queue), group: name, limit };
     return { ...(await first(this.#session, this.#sql.oneGroup, values)), group_name: name };
   }
 
   largest(limit: number): Promise<readonly SqlRow[]> {
-    return all(this.#session, this.#sql.largest, { queue: this.#queue, limit });
+    return all(this.#session, this.#sql.largest, { queue: this.#queue, holds: holdsOf(this.#queue), limit });
   }
 }
 

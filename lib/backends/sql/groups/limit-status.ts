@@ -94,11 +94,11 @@ export async function readIsThrottled(
 function groupOf(row: SqlRow, limits: LimitSettings | undefined, now: number): GroupStatus {
   const state = groupRowOf('', row);
   const { heldBy } = roomOf(state, limits?.perGroup, Number(row['running']), now);
-  const waitsForRetry = limits?.perGroup?.ordered === true && Number(row['holder_retry_in_ms']) > 0;
+  const isHeld = Number(row['holder_retry_in_ms']) > 0 || Number(row['held_until']) > now;
   return {
     group: decodeGroup(row['group_name']),
     waiting: Number(row['waiting']),
     running: Number(row['running']),
-    heldBy: heldBy !== 'paused' && waitsForRetry ? 'order' : heldBy,
+    heldBy: heldBy !== 'paused' && isHeld && limits?.perGroup?.ordered === true ? 'order' : heldBy,
   };
 }

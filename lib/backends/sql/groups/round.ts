@@ -91,6 +91,8 @@ export class Round {
   /** The groups to write back, and the names of those to delete. */
   readonly #changed: GroupRow[] = [];
   readonly #emptied: string[] = [];
+  /** The groups whose hold has expired. */
+  readonly #unheld: string[] = [];
   readonly #readAt = performance.now();
   #wakeAt: number;
 
@@ -136,8 +138,7 @@ export class Round {
     if (hasArrivals) return null;
     if (Math.min(request.limit, this.#room) === 0) return this.#result([]);
     if (hasPlainReady) return this.#leaseUngrouped(request, waits);
-    const concurrency = this.#limits?.perGroup?.concurrency;
-    if (hasGroups && (await this.#table.candidates(now, concurrency, 1)).length > 0) return null;
+    if (hasGroups && (await this.#table.candidates(now, this.#limits?.perGroup, 1)).length > 0) return null;
     return this.#result([]);
   }
 
@@ -288,7 +289,7 @@ export class Round {
     const candidates: Candidate[] = [];
     for (const size of hasGroups ? [count, count + BATCH_SIZE] : []) {
       await this.#write();
-      const rows = await this.#table.candidates(now, this.#limits?.perGroup?.concurrency, size);
+      const rows = await this.#table.candidates(now, this.#limits?.perGroup, size);
       candidates.splice(0, candidates.length, ...rows.flatMap((row) => this.#candidateOf(row) ?? []));
       if (rows.length < size || candidates.length >= count) break;
       if (size > count) return null;
@@ -308,7 +309,10 @@ export class Round {
     );
     fitToRate(row, limits?.rate, now);
     const { room } = roomOf(row, limits, Number(found['running'] ?? 0), now);
-    if (seqs.length === 0) this.#empty(row);
+    const heldUntil = numberOrNull(found['held_until']);
+    if (heldUntil !== null && heldUntil <= now) this.#unheld.push(row.name);
+    if (heldUntil !== null && heldUntil > now) this.#keep(row, heldUntil);
+    else if (seqs.length === 0) this.#empty(row);
     else if (room > 0 && retryAt < 0) return { row, room, seqs, isComplete: seqs.length < 2 };
     else this.#keep(row, Math.max(now + 1, retryAt, openAt(row, limits?.rate, now)));
     return null;
@@ -379,6 +383,7 @@ export class Round {
   async #write(): Promise<void> {
     await this.#table.save(this.#changed.splice(0));
     await this.#table.drop(this.#emptied.splice(0));
+    await this.#table.dropExpiredHolds(this.#unheld.splice(0));
   }
 
   #behind(): RoundResult {

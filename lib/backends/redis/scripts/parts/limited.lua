@@ -65,8 +65,9 @@ end
 local function candidate_of(group, plain_jobs)
   if group == '' then return { group = '', room = plain_jobs, permits = plain_jobs, taken = 0 } end
   local starts, opens_at = allowance(group, per_group.rate)
-  if starts < 1 then
-    postpone_turn(group, next_turn(), opens_at)
+  local held_until = per_group.ordered and TIMERS_SIZE > 0 and timer('held', group) or 0
+  if starts < 1 or held_until > now then
+    postpone_turn(group, next_turn(), math.max(opens_at, held_until))
     return nil
   end
   local concurrency = per_group.concurrency

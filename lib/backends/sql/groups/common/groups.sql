@@ -117,6 +117,7 @@ left join kinetis_queue_groups overrides on overrides.group_name = :queue and ov
 -- name: candidates
 -- Returns the groups whose turn is next, without those that have `concurrency` reserved jobs. 0 means no limit.
 -- first_seq, second_seq: the first two ready jobs. holder_seq, holder_due_at: the job that holds an ordered group.
+-- ordered: 1 to find held_until, the end of a hold after a failure.
 select
   turns.group_name, turns.due_at, turns.turn, turns.full_at, turns.paused_until, turns.last_turn, turns.held_by,
   (
@@ -144,7 +145,8 @@ select
     select jobs.due_at from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
     where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name
     limit 1
-  ) end as holder_due_at
+  ) end as holder_due_at,
+  case when :ordered = 1 then (@include heldUntil) end as held_until
 from kinetis_queue_groups turns /*if mysql: force index (kinetis_queue_groups_turn) */
 where
   turns.queue = :queue and turns.due_at <= :now and turns.group_name <> ''
@@ -166,6 +168,18 @@ where group_name = :group and kinetis_is_queue(queue);
 -- name: forgetHolder
 -- Keeps a job that has failed from holding its ordered group when it is stored again.
 update kinetis_queue_groups set held_by = null where group_name = :group and kinetis_is_queue(queue) and held_by = :id;
+
+-- name: hold
+-- Holds ordered groups after failures, in place of holds that have expired. given: a JSON list of [holds, group, ms, token].
+insert into kinetis_queue_groups (queue, group_name, due_at, turn, held_by)
+select value ->> 0, value ->> 1, kinetis_now() + cast(value ->> 2 as bigint), 0, value ->> 3
+from /*if sqlite: json_each(:given) where true */ /*if postgresql: json_array_elements(:given::text::json) */
+on conflict (group_name, queue) do update set due_at = excluded.due_at, held_by = excluded.held_by;
+
+-- name: release
+-- Ends the hold of a group if the delivery with this token has started it, or if it has expired.
+delete from kinetis_queue_groups
+where group_name = :group and kinetis_is_queue(queue) and (held_by = :token or due_at <= kinetis_now());
 
 -- name: pausedGroups
 -- Returns the groups whose pause ends after a time. Their due_at does not tell, because a push moves it up.

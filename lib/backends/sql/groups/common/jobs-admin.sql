@@ -24,7 +24,7 @@ from (
 -- Returns the groups with the most waiting jobs. total: the number of all groups that have jobs.
 select
   sizes.group_name, sizes.waiting, sizes.running, sizes.total, turns.full_at, turns.paused_until,
-  (@include holderRetryInMs) as holder_retry_in_ms
+  (@include holderRetryInMs) as holder_retry_in_ms, (@include heldUntil) as held_until
 from (
   select
     group_name,
@@ -69,7 +69,7 @@ select
       limit kinetis_limit()
     ) as found
   ) as running,
-  (@include holderRetryInMs) as holder_retry_in_ms
+  (@include holderRetryInMs) as holder_retry_in_ms, (@include heldUntil) as held_until
 from (select 1 as one) as always
 left join kinetis_queue_groups turns on turns.group_name = :group and kinetis_is_queue(turns.queue);
 

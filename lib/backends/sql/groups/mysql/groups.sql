@@ -47,6 +47,20 @@ on duplicate key update
   due_at = values(due_at), turn = values(turn), full_at = values(full_at), paused_until = values(paused_until),
   held_by = values(held_by), last_turn = values(last_turn), limits = values(limits);
 
+-- name: hold
+-- Holds ordered groups after failures, in place of holds that have expired. given: a JSON list of [holds, group, ms, token].
+insert into kinetis_queue_groups (queue, group_name, due_at, turn, held_by)
+select c0, c1, kinetis_now() + c2, 0, c3
+from json_table(
+  :given, '$[*]' columns (
+    c0 varchar(80) character set ascii path '$[0]',
+    c1 varchar(1152) character set ascii path '$[1]',
+    c2 bigint path '$[2]',
+    c3 varchar(64) character set ascii path '$[3]'
+  )
+) as given
+on duplicate key update due_at = values(due_at), held_by = values(held_by);
+
 -- name: drop
 -- Deletes the rows of groups that have nothing left to remember. given: a JSON list of their names.
 -- The list leads the join, because a scan would wait at the rows of other queues.
