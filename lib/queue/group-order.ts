@@ -1,4 +1,5 @@
 import { hasGroups, keepsFailedJobs, type QueueBackend } from '../contract/index.js';
+import { jobIn } from './transfer.js';
 
 export interface InGroup {
   readonly queue: string;
@@ -43,7 +44,7 @@ export async function hasOrderedGroups(backend: QueueBackend, queue: string): Pr
   return hasGroups(backend) && (await backend.limitStatus(queue, 0)).limits?.perGroup?.ordered === true;
 }
 
-/** Sorts a selection of jobs for a retry that keeps the order of their groups. Those that are not failed come first. */
+/** Sorts the failed jobs with a group in a selection, so that a retry keeps their order. The other jobs stay where they are. */
 export async function inOrderOfFailure<
   Job extends { readonly id: string; readonly queue?: string | undefined },
 >(backend: QueueBackend, jobs: readonly Job[]): Promise<readonly Job[]> {
@@ -51,7 +52,9 @@ export async function inOrderOfFailure<
   const places = new Map<Job, number>();
   for (const job of jobs) {
     const failed = await backend.findFailed(job.id, job.queue);
-    places.set(job, failed?.place ?? failed?.failedAt.getTime() ?? 0);
+    if (failed && jobIn(failed)?.body.group !== undefined)
+      places.set(job, failed.place ?? failed.failedAt.getTime());
   }
-  return jobs.toSorted((a, b) => Number(places.get(a)) - Number(places.get(b)));
+  const sorted = [...places].sort(([, a], [, b]) => a - b).map(([job]) => job);
+  return jobs.map((job) => (places.has(job) ? (sorted.shift() as Job) : job));
 }

@@ -8,7 +8,7 @@ import type { Session } from './session.js';
 const ORDERED = { limits: { perGroup: { concurrency: 1, ordered: true } } };
 const RETRIES = { ...ORDERED, failedJobs: 'yes' } as const;
 
-const ordered = topic('ordered groups', { groups: true });
+const ordered = topic('fifo', { groups: true });
 
 async function expectStart(s: Session, text: string): Promise<QueuedJob> {
   return at(await expectStarts(s, text), 0);

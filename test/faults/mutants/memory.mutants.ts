@@ -26,7 +26,7 @@ export const memoryMutants: SourceMutants = {
     ),
   },
   'memory forgets the pause of an empty group': {
-    patches: [code('memory-groups', 'group.limit.expiresAt > now', 'false')],
+    patches: [code('memory-groups', 'if (expiresAt > now)', 'if (false)')],
     caughtBy: caughtBy('groups: a pause outlives the last job of its group'),
   },
   'memory drops jobs that fall due': {

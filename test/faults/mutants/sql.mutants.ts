@@ -37,7 +37,7 @@ export const sqlMutants: SourceMutants = {
     patches: [{ file: 'lib/backends/sql/groups/retried-jobs.ts', find: 'id === heldBy', replace: 'false' }],
     caughtBy: {
       suite: 'sqlite',
-      cases: ['ordered groups: the last job that failed does not go first when its empty group is retried'],
+      cases: ['fifo: the last job that failed does not go first when its empty group is retried'],
     },
   },
   'sql loses the follow-ups of an ack': {

@@ -1,9 +1,14 @@
 import { decodeItem, type NewJob, parseLimits } from '../../../contract/index.js';
-import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { first, run } from '../dialects/statement.js';
+import { first, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, rawHeaderOf } from '../job-row.js';
 import { encodeGroup, groupRowOf, LONGEST_IDLE_MS, queueRowsOf } from './group-row.js';
+
+/** What a retry needs of the dialect that calls it. */
+interface Dialect {
+  readonly groupSql: Readonly<Record<'snapshot' | 'findGroup' | 'lock' | 'forgetHolder', Statement>>;
+  insert(session: SqlSession, jobs: readonly NewJob[]): Promise<readonly boolean[]>;
+}
 
 type GroupedJob = NewJob & { readonly group: string };
 
@@ -13,7 +18,7 @@ type GroupedJob = NewJob & { readonly group: string };
  */
 export async function retryWithGroups(
   session: SqlSession,
-  dialect: SqlDialect,
+  dialect: Dialect,
   failed: readonly SqlRow[],
   requeue: (plain: readonly SqlRow[]) => Promise<readonly SqlRow[]>,
 ): Promise<readonly SqlRow[]> {
@@ -56,7 +61,7 @@ function groupedJobOf(row: SqlRow): GroupedJob | null {
  */
 async function forgetHolders(
   session: SqlSession,
-  { groupSql }: SqlDialect,
+  { groupSql }: Dialect,
   queue: string,
   jobs: readonly GroupedJob[],
 ): Promise<void> {
