@@ -1,11 +1,6 @@
 import { getHeapStatistics } from 'node:v8';
-import {
-  InvalidQueueArgumentException,
-  MAX_BODY_BYTES,
-  type NewJob,
-  UnserializableJobException,
-} from '../contract/index.js';
-import { type CheckedPush, mayFit, LINK_BYTES } from './prepare-push.js';
+import { InvalidQueueArgumentException, type NewJob, UnserializableJobException } from '../contract/index.js';
+import { type CheckedPush, mayFit } from './prepare-push.js';
 
 /**
  * A call holds all its serialized jobs in memory, where a character can take two bytes. The limit follows the heap, so
@@ -15,6 +10,8 @@ const MAX_CALL_BYTES = Math.floor(getHeapStatistics().heap_size_limit / 4);
 /** Before it is serialized, a job already takes about this much memory. */
 const JOB_BYTES = 512;
 const MAX_CALL_JOBS = Math.floor(MAX_CALL_BYTES / JOB_BYTES);
+/** The bytes that a chain moves grow with the square of its length. */
+const MAX_CHAIN_LENGTH = 250;
 
 /** `count` includes the links of chains. Call it before anything is created for each job. */
 export function assertJobCount(call: string, count: number): void {
@@ -24,12 +21,11 @@ export function assertJobCount(call: string, count: number): void {
   );
 }
 
-/** Rejects a chain that could not be stored even if its jobs had no arguments. */
-export function assertChainLength(call: string, length: number, maxBytes = MAX_BODY_BYTES): void {
-  if (length * LINK_BYTES <= maxBytes) return;
+export function assertChainLength(call: string, length: number): void {
+  if (length <= MAX_CHAIN_LENGTH) return;
   throw new UnserializableJobException(
-    `${call}: a chain is stored as one job of at most ${maxBytes} bytes, which is not enough for ${length} steps. ` +
-      'Let each job push the next one, or use a batch.',
+    `${call}: a chain can have ${MAX_CHAIN_LENGTH} jobs, but got ${length}. Each of them is stored with all later ones. ` +
+      'Use a flow, which stores each job once, or let each job push the next one.',
   );
 }
 

@@ -62,7 +62,11 @@ function outboxAdvice(backend: QueueBackend): string {
 }
 
 /** The stored form of a chain's link is never shorter than this, without its arguments and metadata. */
-export const LINK_BYTES = 150;
+const LINK_BYTES = 150;
+/** Each job of a chain is stored with all later ones. This limits the sum of those copies. */
+const MAX_CARRIED_BYTES = 64 * 1_024 * 1_024;
+/** Every replay reads all that the steps of its job have stored. */
+const MAX_STEPS_BYTES = 32 * 1_024 * 1_024;
 
 /** The `NewJob.runAt` of delayed jobs without a group. No public option sets it. */
 export const RUN_AT = new WeakMap<PushableJob, number>();
@@ -294,7 +298,7 @@ export function encodePush(
       track: push.track,
       batch,
       group: push.group,
-      steps: definition.steps,
+      steps: stepsOf(push),
       key:
         push.isKeyInStateStore || definition.steps !== undefined ? (push.uniqueKey ?? undefined) : undefined,
       relatives: push.uniqueKey === null ? undefined : definition.relatives,
@@ -367,6 +371,17 @@ export function assertFitsRecord(
   );
 }
 
+function stepsOf({ definition: { steps } }: CheckedPush): JobBody['steps'] {
+  return steps && { ...steps, maxBytes: MAX_STEPS_BYTES };
+}
+
+function carriesTooMuch({ call }: CheckedPush): Error {
+  return new UnserializableJobException(
+    `${call}: each job of a chain is stored with all later ones, and these copies would exceed ${MAX_CARRIED_BYTES} bytes. ` +
+      'Use a flow, which stores each job once, or store large arguments elsewhere and pass a reference.',
+  );
+}
+
 function hasSteps({ steps }: ChainStep): boolean {
   return steps !== undefined;
 }
@@ -378,6 +393,7 @@ function encodeLinks(
   batch?: Membership,
 ): ChainStep[] {
   let isMeasured = false;
+  let carriedBytes = 0;
   return later.map((push, index) => {
     const { definition, options } = push;
     const before = budget.left;
@@ -385,6 +401,8 @@ function encodeLinks(
     const bytes = LINK_BYTES + metadataLength(options.metadata);
     if (bytes > budget.left) throw jobTooLarge(first.definition);
     budget.spend(bytes);
+    carriedBytes += (before - budget.left) * (index + 1);
+    if (carriedBytes > MAX_CARRIED_BYTES) throw carriesTooMuch(first);
     if (!isMeasured && (before - budget.left) * (later.length - index - 1) > budget.left) {
       isMeasured = true;
       if (!mayFit(later.slice(index + 1), budget.left)) throw jobTooLarge(first.definition);
@@ -405,7 +423,7 @@ function encodeLinks(
       group: push.group,
       batch,
       backoff: options.backoff,
-      steps: definition.steps,
+      steps: stepsOf(push),
       expiresInSeconds: push.expiresInSeconds,
     };
   });

@@ -55,7 +55,7 @@ describe('oversized input', () => {
     ['the input of a schema', (queue) => queue.push(checked(doubled(31)))],
     ['a debounced job', (queue) => queue.push(plain(doubled(31)), { debounce: { key: 'k', seconds: 1 } })],
     ['a long chain', (queue) => queue.chain(times(1e6, plain(1)))],
-    ['a chain that shares a string', (queue) => queue.chain(times(9_000, plain(TEXT)))],
+    ['a chain that shares a string', (queue) => queue.chain(times(250, plain(times(36, TEXT))))],
     ['a long chain as a callback', (queue) => queue.batch([], { onFinish: { chain: Array(1e9) } })],
   ])('is rejected as one job: %s', async ([, push]) => {
     const { queue, calls } = await open();
@@ -69,7 +69,7 @@ describe('oversized input', () => {
     ['a sparse list', (queue) => queue.pushMany(Array(4e9))],
     ['a list with a hole', (queue) => queue.pushMany(Array(1))],
     ['a batch', (queue) => queue.batch(times(50_000, plain(doubled(15))))],
-    ['a batch of chains', (queue) => queue.batch(times(100_000, { chain: times(1_000, plain(1)) }))],
+    ['a batch of chains', (queue) => queue.batch(times(400_000, { chain: times(250, plain(1)) }))],
     ['add()', async (queue) => (await queue.batch([], { open: true })).add(times(50_000, plain(TEXT)))],
     [
       'shared dependencies',

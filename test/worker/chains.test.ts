@@ -53,3 +53,33 @@ test('nothing follows a final failure, until the job is retried and succeeds', a
   await drain();
   expect(fixture.begun).toEqual(['a', 'a', 'b']);
 });
+
+test('a chain can have 250 jobs', async () => {
+  const { fixture } = await chained(...Array(250).fill('a'));
+  const longer = Array.from({ length: 251 }, () => new LabelledJob('a'));
+  await expect(fixture.queue.chain(longer)).rejects.toMatchObject({ code: 'UNSERIALIZABLE_JOB' });
+  expect(await fixture.queue.size()).toBe(1);
+});
+
+test('a chain is rejected if its jobs would carry too many bytes for the later ones', async () => {
+  const large = 'x'.repeat(1_000_000);
+  const small = Array(100).fill('a');
+  await expect(chained(large, ...small)).resolves.toBeDefined();
+  await expect(chained(...small, large)).rejects.toMatchObject({ code: 'UNSERIALIZABLE_JOB' });
+});
+
+test('a stored chain that is longer than the limit finishes', async () => {
+  const { fixture, drain } = await chained('a', 'b');
+  const [{ receipt, header, body }] = await fixture.backend.reserve(['default'], 1);
+  const stored = JSON.parse(body);
+  stored.chain = Array.from({ length: 260 }, (_, n) => ({
+    ...stored.chain[0],
+    id: String(n).padStart(32, '0'),
+  }));
+  const followUps = [
+    { id: stored.id, queue: 'default', header, body: JSON.stringify(stored), delaySeconds: 0 },
+  ];
+  await fixture.backend.settle([{ operation: 'ack', receipt, followUps }]);
+  await drain();
+  expect(fixture.begun).toHaveLength(261);
+});

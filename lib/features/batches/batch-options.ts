@@ -20,7 +20,6 @@ import {
   requestsOfChain,
   SINGLE_JOB_OPTIONS,
 } from '../../queue/index.js';
-import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import { type Callback, CALLBACKS, LONGEST_DEADLINE_SECONDS } from './batch-record.js';
 import { CHUNK_SIZE, type Dependent } from './member-states.js';
 
@@ -198,7 +197,7 @@ function parseBatchOptions(call: string, options: BatchOptions) {
 function parseLinks(call: string, entry: BatchEntry, defaults: PushOptions): Links {
   if (!isChain(entry)) return [requestOf(call, entry, defaults)];
   const links = linksOf(entry);
-  assertChainLength(call, links.length, MAX_TEMPLATE_BYTES);
+  assertChainLength(call, links.length);
   if (links.length === 0) throw invalid(`${call}: chain must be an array of at least one job.`);
   parseArgument(call, CHAIN_ENTRY, entry);
   return requestsOfChain(`${call}.chain`, links, defaults) as [PushRequest, ...PushRequest[]];

@@ -48,6 +48,7 @@ import {
   unknownChild,
 } from './child-outcome.js';
 import type { Journal } from './journal.js';
+import { mapChildren } from './off-heap.js';
 import type { LastDelivery, Parking } from './parking.js';
 
 type Parent = NonNullable<JobBody['parent']>;
@@ -170,14 +171,14 @@ export class Children {
 
   /** Returns the jobs and their descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */
   async treesOf(ids: readonly string[]): Promise<{ id: string; journal: Journal | null }[]> {
-    const branches = ids.map(async (id) => {
+    const branches = await mapChildren(ids, async (id) => {
       const outcome = await this.outcomeOf(id);
       if (outcome === null) return [{ id, journal: null }];
       if (hasSucceeded(outcome)) return this.treesOf(outcome.leftovers?.failed ?? []);
       const journal = await this.#parking.readJournal(id);
       return [...(await this.treesOf(journal.dependents)), { id, journal }];
     });
-    return (await Promise.all(branches)).flat();
+    return branches.flat();
   }
 
   /** Cancels the descendants, and returns the ids of those whose handlers or undos have yet to end. */
@@ -187,11 +188,11 @@ export class Children {
     const ids = isResumable
       ? parent.openChildren.map(({ child }) => child)
       : (await this.treesOf(parent.dependents)).flatMap(({ id, journal }) => (journal ? [] : id));
-    const stops = ids.map(async (id) => {
+    const stops = await mapChildren(ids, async (id) => {
       await cancelTracked(this.#tracker, id, how);
       return isActive(await this.#tracker.records.readKept(id)) ? [id] : [];
     });
-    const active = (await Promise.all(stops)).flat();
+    const active = stops.flat();
     // A retried job that has not started again ends at once, and no longer answers for its descendants.
     return !isResumable && ids.length > 0 && active.length === 0 ? this.stop(parent, how) : active;
   }
@@ -234,7 +235,10 @@ export class Children {
         (_, { value }) => forgotten(value),
       );
     };
-    await Promise.all([...ids].filter((id) => !kept.includes(id)).map(forget));
+    await mapChildren(
+      [...ids].filter((id) => !kept.includes(id)),
+      forget,
+    );
   }
 
   /** The history may have dropped a child that an earlier call has pushed, but a copy of its outcome is then left. */

@@ -262,6 +262,7 @@ export class HandlerSteps extends JobSteps {
         const id = { name, type };
         onAwait = this.runner.expectAwait(id);
         const known = this.#session.journal.steps.get(name);
+        if (known === undefined || known.state === 'waiting') this.#session.assertRoom(call);
         // A wait that has timed out has nothing to hide.
         const isShown = known?.state === 'succeeded' && !known.isSensitive && known.shown !== null;
         if (options?.sensitive && isShown) this.#session.hideLate(known);

@@ -10,10 +10,13 @@ import {
   type RecordType,
 } from '../../state/index.js';
 import { type Leftovers, UNFINISHED_SECONDS } from '../tracking/index.js';
+import { LARGE_RECORD_LENGTH, moveOffHeap } from './off-heap.js';
 import { type Failure, type Quoting, stepKeyOf, type StoredStep } from './stored-step.js';
 
 const FIRST_READ = 4;
 const LONGEST_READ = 64;
+/** After large pages, fewer are read at a time. */
+const BYTES_PER_READ = 2 * 1_024 * 1_024;
 const MAX_LEFTOVERS = 5_000;
 /** No page has this version. */
 const NO_VERSION = 'none';
@@ -83,6 +86,8 @@ export class Journal {
   round = 0;
   /** The number of entries since the last retry, apart from the starts of steps with undos. */
   length = 0;
+  /** The size of the pages since the job has last started afresh. */
+  bytes = 0;
   lastPlace = 0;
   /** The last place that each step can have depended on. */
   readonly #starts = new Map<string, number>();
@@ -110,7 +115,8 @@ export class Journal {
   /** It ends at the first missing page, unless the journal is known to have had `knownLength` pages. */
   static async read(records: Records<Page>, id: string, knownLength = 0): Promise<Journal> {
     const journal = new Journal(records, id);
-    for (let length = FIRST_READ; ; length = Math.min(length * 4, LONGEST_READ)) {
+    for (let length = FIRST_READ; ;) {
+      let largest = 0;
       const reads = Array.from({ length }, (_, index) =>
         records.read(`${id}:${journal.#pages.length + index}`),
       );
@@ -127,8 +133,10 @@ export class Journal {
         else if (record.version !== journal.#version)
           journal.#versions.set(journal.#pages.length, record.version);
         // A stray page keeps its number, or else no page could follow it.
-        journal.#add(value === null || isStray ? BLANK : value);
+        journal.#add(value === null || isStray ? BLANK : value, record.value);
+        largest = Math.max(largest, record.value.length);
       }
+      length = Math.min(length * 4, LONGEST_READ, Math.ceil(BYTES_PER_READ / largest));
     }
   }
 
@@ -244,7 +252,7 @@ export class Journal {
     if ('error' in outcome) throw outcome.error;
     if (outcome.status === 'conflict' && outcome.current?.value !== text) return null;
     // The first run must see exactly what a replay will read.
-    this.#add(JSON.parse(text) as Page);
+    this.#add(JSON.parse(text) as Page, text);
     return outcome.now;
   }
 
@@ -340,11 +348,13 @@ export class Journal {
     assertWritten(await Promise.all(writes.map((write) => this.#records.client.write(write))));
   }
 
-  #add(page: Page): void {
+  #add(page: Page, text = ''): void {
+    this.bytes += Buffer.byteLength(text);
     this.#pages.push(page);
     this.deadlineAt = page.deadlineAt || this.deadlineAt;
     for (const entry of page.entries) {
       this.length += 1;
+      if ('value' in entry && text.length > LARGE_RECORD_LENGTH) moveOffHeap(entry, 'value');
       if (entry.quotedSecrets !== undefined) this.quoting.push(entry);
       if ('retry' in entry) this.#retry(entry.round);
       else if ('failure' in entry) this.failure = entry.failure;
@@ -371,7 +381,10 @@ export class Journal {
   }
 
   #retry(round = this.round + Number(this.hasUndone)): void {
-    if (round !== this.round) this.steps.clear();
+    if (round !== this.round) {
+      this.steps.clear();
+      this.bytes = 0;
+    }
     this.round = round;
     this.retriedChildren = new Set(this.children);
     for (const { name } of this.unhandled) this.steps.delete(name);

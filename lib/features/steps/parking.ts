@@ -42,6 +42,7 @@ import {
 } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
 import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
+import { mapChildren } from './off-heap.js';
 import {
   canEndInPlace,
   type CheckFacts,
@@ -353,17 +354,17 @@ export class Parking {
   ): Promise<{ status: StatusView; facts: CheckFacts }> {
     const { wake, waits } = run;
     const [children, awaited] = [this.#children(), waits?.children ?? []];
-    const [status, isBatchCancelled, ...outcomes] = await Promise.all([
+    const [status, isBatchCancelled, ends] = await Promise.all([
       this.#tracker.records.read(body.id),
       this.#isBatchCancelled(body),
-      ...awaited.map((id) => children.outcomeOf(id)),
+      mapChildren(awaited, async (id) => (await children.outcomeOf(id)) !== null),
     ]);
     const facts = {
       wake,
       isIdle: claimLeftMs(status) === 0,
       isCancelled: status.value?.state === 'cancelled',
       isOver: isBatchCancelled || (status.value !== null && isFinished(status.value.state)),
-      hasChildEnded: outcomes.some(Boolean),
+      hasChildEnded: ends.includes(true),
       hasLostChild: isChildLookupDue(run, now) && (await children.lostAmong(awaited)).length > 0,
       isDelayed: hasDelayedMessage(status),
       isMissing: isLookupDue(run, now) && (await this.#isMissing(queue, body.id, status)),

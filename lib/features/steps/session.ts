@@ -30,6 +30,7 @@ import {
   withPlainShown,
 } from './encrypted-steps.js';
 import type { JournalEntry, Journal } from './journal.js';
+import { LARGE_RECORD_LENGTH, mapChildren, moveOffHeap } from './off-heap.js';
 import {
   acceptsLateSignal,
   type Run,
@@ -71,6 +72,8 @@ export class Session {
   #copy: RunView | undefined;
   /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
+  /** The sizes of the large outcomes, by child. Their records are not kept. */
+  readonly #largeOutcomes = new Map<string, number>();
   #hasRedacted = false;
   #broken: Interruption | undefined;
   #copying: Promise<RunView> | undefined;
@@ -350,15 +353,30 @@ export class Session {
   async readChildren(): Promise<void> {
     const { children } = this.parts.steps;
     const open = this.journal.openChildren.filter(({ isPushed }) => isPushed);
-    const reads = open.map(async ({ child }) => {
+    await mapChildren(open, async ({ child }) => {
       const [outcome, record] = await this.request(() =>
         Promise.all([children.outcomeOf(child), children.outcomes.read(child)]),
       );
       if (outcome === null) return;
       this.outcomes.set(child, outcome);
-      this.outcomeRecords.set(child, record);
+      const text = record.record?.value ?? '';
+      if (text.length <= LARGE_RECORD_LENGTH) return void this.outcomeRecords.set(child, record);
+      this.#largeOutcomes.set(child, Buffer.byteLength(text));
+      for (const field of ['result', 'exactResult'] as const) moveOffHeap(outcome, field);
     });
-    await Promise.all(reads);
+  }
+
+  /** Call before a step starts or goes on. The step that passes the limit is still stored, because it may need an undo. */
+  assertRoom(call: string): void {
+    const maxBytes = this.delivery.job.body.steps?.maxBytes ?? Infinity;
+    let { bytes } = this.journal;
+    if (this.#largeOutcomes.size > 0)
+      for (const { child } of this.journal.openChildren) bytes += this.#largeOutcomes.get(child) ?? 0;
+    if (bytes <= maxBytes || this.isUndoing) return;
+    throw new InvalidStepException(
+      `${call}: the steps of a job can store ${maxBytes} bytes in total, including the results of its children, but these ` +
+        `have ${bytes}. Store large data elsewhere and return a reference, or split the work into several jobs.`,
+    );
   }
 
   newDeadline(): number {

@@ -74,7 +74,11 @@ export class SignalWaits {
 
   /** The handler gets the outcome of a step. By the end of the tick, its promise has decided the races that it can. */
   notePassed(name: string): void {
-    if (this.#ending.has(name)) atEndOfTick(() => this.#ending.delete(name));
+    atEndOfTick(() => {
+      this.#ending.delete(name);
+      // The promise would keep the step's value on the heap.
+      if (!this.#waits.has(name)) this.#promises.delete(name);
+    });
   }
 
   /** The open waits for a name decide its cutoff, or else the last wait for it does. */
