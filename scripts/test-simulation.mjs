@@ -33,5 +33,22 @@ export async function runSimulation(flags, { quiet = false } = {}) {
   return { passed: Number(code === 0), failed: Number(code !== 0), code };
 }
 
+/** Fixed seeds, and a slice of the sweep that has every operation. The seeds run few of their own cases of the sweep. */
+export const QUICK_SIMULATIONS = [
+  ['--seed=1', '--runs=250', '--seconds=25', '--every=1000'],
+  ['--sweep', '--stories=one-server', '--every=60'],
+];
+
+/** Runs the simulation once for each list of flags. */
+export async function runSimulations(runs, options) {
+  const total = { passed: 0, failed: 0, code: 0 };
+  for (const flags of runs) {
+    const result = await runSimulation(flags, options);
+    for (const name of ['passed', 'failed']) total[name] += result[name];
+    total.code ||= result.code;
+  }
+  return total;
+}
+
 if (process.argv[1] === fileURLToPath(import.meta.url))
   process.exitCode = (await runSimulation(process.argv.slice(2))).code;

@@ -21,7 +21,7 @@ import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
 import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
 import { runMutants } from './test-mutants.mjs';
-import { runSimulation } from './test-simulation.mjs';
+import { QUICK_SIMULATIONS, runSimulations } from './test-simulation.mjs';
 import { inKinds } from './test-steps.mjs';
 import { runVitest } from './vitest.mjs';
 
@@ -197,7 +197,7 @@ const RELEASE_KINDS = {
     title: 'Long runs',
     steps: {
       seeds: randomSeedTests,
-      simulation: general(() => runSimulation(['--seconds=600', '--coverage'])),
+      simulation: general(() => runSimulations([['--sweep'], ['--seconds=600', '--coverage']])),
       soak: script(shortSoak),
       faults: script(runFaultMatrix),
     },
@@ -223,7 +223,7 @@ export const TIERS = {
           builds: ['sample', 'fixtures'],
           reporter: './scripts/quiet-reporter.mjs',
         }),
-      simulation: general(() => runSimulation(['--seed=1', '--runs=250', '--seconds=25'], { quiet: true })),
+      simulation: general(() => runSimulations(QUICK_SIMULATIONS, { quiet: true })),
     },
   },
   servers: {

@@ -25,10 +25,10 @@ const REFUSALS = {
 
 /** Each gets the client, the event's options, and the job with its handles. */
 const ON_JOB = {
-  cancel: ({ admin, job, handle, removes }) =>
+  cancel: ({ admin, job, handle, removes, usesAdmin }) =>
     removes
       ? admin.browse.remove('default', job.id)
-      : job.hasStatus
+      : job.hasStatus && !usesAdmin
         ? handle.cancel()
         : admin.cancel(job.id, QUEUE),
   signal: ({ handle, action, cluster, key, name = 'go' }) => {
@@ -37,10 +37,12 @@ const ON_JOB = {
   },
   result: ({ handle, action }) =>
     handle.result({ timeoutSeconds: 0 }).catch((error) => ((action.message = error.message), error.name)),
-  reschedule: ({ admin, job, handle, usesHandle, seconds = 0 }) =>
-    usesHandle && isTracked(job.plan)
+  reschedule: ({ admin, job, handle, usesHandle, promotes, seconds = 0 }) => {
+    if (promotes) return admin.browse.promote('default', job.id);
+    return usesHandle && isTracked(job.plan)
       ? handle.reschedule({ delaySeconds: seconds })
-      : admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE),
+      : admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE);
+  },
   retry: ({ admin, job }) => admin.failed.retry(job.id, { queue: job.plan.options.queue ?? 'default' }),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
   forgetSteps: ({ admin, job }) => admin.steps.forget(job.id),
@@ -48,6 +50,7 @@ const ON_JOB = {
   find: async ({ queue, job }) => (await queue.find(job.plan.options.uniqueKey, QUEUE))?.id,
   'cancel-batch': ({ queue, job }) => queue.batch(job.push.batch.id).cancel(),
   'retry-batch': ({ queue, job }) => queue.batch(job.push.batch.id).retry(),
+  'delete-batch': ({ queue, job }) => queue.batch(job.push.batch.id).remove(),
   suspend: ({ schedules, job }) => schedules.pause(job.plan.name),
   continue: ({ schedules, job }) => schedules.resume(job.plan.name),
   remove: ({ bull, job }) => bull.remove(job.plan.options.jobId ?? job.id).then(Boolean),
@@ -60,7 +63,8 @@ const ON_QUEUE = {
           .retryMatching(QUEUE)
           .then(({ changed, duplicates }) => ({ retried: changed, duplicates }))
       : admin.failed.retryAll(QUEUE),
-  flush: ({ admin }) => admin.failed.flush(QUEUE),
+  flush: ({ admin, usesFilter }) => admin.failed[usesFilter ? 'forgetMatching' : 'flush'](QUEUE),
+  wipeHistory: ({ admin }) => admin.history.clear({ ...QUEUE, state: 'succeeded' }),
   clear: ({ clearable }) => clearable.clear('default'),
   pause: ({ admin }) => admin.pause('default'),
   resume: ({ admin }) => admin.resume('default'),
@@ -68,6 +72,9 @@ const ON_QUEUE = {
   resumeGroup: ({ admin, group }) => admin.resumeGroup('default', group),
   clearGroup: ({ admin, group }) => admin.clearGroup('default', group),
   setLimits: ({ admin, concurrency }) => admin.setLimits('default', { concurrency }),
+  resetLimits: ({ admin }) => admin.resetLimits('default'),
+  runNow: ({ schedules, schedule }) => schedules.runNow(schedule),
+  unschedule: ({ schedules, schedule }) => schedules.remove(schedule),
   count: ({ queue }) => queue.counts('default'),
   retryJobs: ({ bull }) => bull && bull.retryJobs(),
   removeAll: ({ bull }) => bull && bull.obliterate({ force: true }),

@@ -18,6 +18,12 @@ export class Process {
   frozenUntil = 0;
   /** A stop signal has ended the programs that its jobs run. */
   hasLostPrograms = false;
+  /** The timers of the library that it is handling. */
+  readonly firings: { timer: string }[] = [];
+  /** The public methods that it has called. */
+  readonly calls = new Set<string>();
+  /** The application's code has done something since its last write. */
+  hasRunCode = false;
 
   constructor(readonly name: string) {}
 

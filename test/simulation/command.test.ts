@@ -13,3 +13,17 @@ it('gives a seed the same run, whatever ran before it', { timeout: 120_000 }, ()
     expect((await storyOf('--seed=1', '--runs=15')).slice(-story.length)).toBe(story);
   }),
 );
+
+it('repeats a case of the sweep by its name', { timeout: 120_000 }, () =>
+  withSimulation(async (file) => {
+    const storiesOf = async (...flags: string[]) =>
+      (await runNode([file, '--story', ...flags], { capture: true })).output.split(/^(?=Case )/m);
+    const name = 'delayed/cancel/one-server';
+    const swept = await storiesOf('--sweep', `--stories=^${name}`);
+    const [, hit] = swept.join('').match(new RegExp(`Case ${name}/(kill-after@\\d+)`)) ?? [];
+    const recoveryOf = (story: string) => story.split('--- The faults stop.')[0];
+    const [alone] = await storiesOf(`--case=${name}/${hit}`);
+    expect(alone).toContain('FAULT kill');
+    expect(swept.map(recoveryOf)).toContain(recoveryOf(alone));
+  }),
+);

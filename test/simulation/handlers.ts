@@ -27,6 +27,30 @@ export const plannedError = (ledger: Ledger, run?: Run) => ({
   code: `PLANNED${ledger.secret('error')}`,
 });
 
+/** Declaring the classes takes a twentieth of a short run, so runs with the same settings share them. */
+const CLASSES = new Map<string, ReturnType<typeof defineClasses>>();
+
+function defineClasses({ sensitive, timeoutSeconds, deadlineSeconds, sharesPlainClass }) {
+  // The classes share their keys, which needs a common parent.
+  class Parent extends defineJob('parent', { sensitive }) {}
+  const define = (name: string, hasSteps: boolean) => {
+    class Child extends Parent {}
+    asJob({
+      name,
+      args: ['data'],
+      timeoutSeconds,
+      ...(hasSteps && { steps: { deadlineSeconds, allowDecorators: true } }),
+    })(Child);
+    return Object.defineProperty(Child, 'name', { value: name });
+  };
+  const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
+  return {
+    old,
+    new: { ...old, 'gains-steps': define('gains-steps', true) },
+    [STRANGER]: sharesPlainClass ? { plain: old.plain } : { other: define('other', false) },
+  };
+}
+
 export class Handlers {
   /** The job classes of the old and of the new version, and of another application. */
   readonly classes;
@@ -48,24 +72,8 @@ export class Handlers {
   #defineClasses(sensitive?: string[] | false) {
     const { timeoutSeconds, hasDefaultDeadline, sharesPlainClass } = this.ledger.settings;
     const { deadlineSeconds = hasDefaultDeadline ? undefined : 7_200 } = this.ledger.settings;
-    // The classes share their keys, which needs a common parent.
-    class Parent extends defineJob('parent', { sensitive }) {}
-    const define = (name: string, hasSteps: boolean) => {
-      class Child extends Parent {}
-      asJob({
-        name,
-        args: ['data'],
-        timeoutSeconds,
-        ...(hasSteps && { steps: { deadlineSeconds, allowDecorators: true } }),
-      })(Child);
-      return Object.defineProperty(Child, 'name', { value: name });
-    };
-    const old = Object.fromEntries(VOCABULARY.jobs.map((name) => [name, define(name, name === 'steps')]));
-    return {
-      old,
-      new: { ...old, 'gains-steps': define('gains-steps', true) },
-      [STRANGER]: sharesPlainClass ? { plain: old.plain } : { other: define('other', false) },
-    };
+    const settings = { sensitive, timeoutSeconds, deadlineSeconds, sharesPlainClass };
+    return CLASSES.getOrInsertComputed(JSON.stringify(settings), () => defineClasses(settings));
   }
 
   handleChunk(version: string, jobs, deliveries: JobDelivery[], queue: Queue) {

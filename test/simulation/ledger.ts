@@ -27,6 +27,28 @@ export interface Action {
   message?: string;
 }
 
+/** A request that the sweep can hit. */
+export interface Request {
+  /** Its place among all requests of the run, including the polls. */
+  number: number;
+  process: Process;
+  at: number;
+  phase: string;
+  call: string;
+  /** Its arguments, or the reply to a poll. */
+  text: string;
+  /** Its method, or `ack` or `store` for a commit that does that. */
+  action: string;
+  isWrite: boolean;
+  /** It is a poll that has got a job or a timer. */
+  isFetch: boolean;
+  /** A broker can apply it twice, or lose it although it confirms it. */
+  mayRepeat: boolean;
+  followsCode: boolean;
+  /** The timer that its process was handling. */
+  firing?: { timer: string };
+}
+
 /** One call of a handler without steps, of a step or of an undo. */
 export interface Run {
   job: Job;
@@ -215,6 +237,9 @@ export class Ledger {
   readonly charges = new Map<string, Charge>();
   readonly faults: { type: string; process: Process; at: number; ms: number }[] = [];
   readonly pauses: Pause[] = [];
+  /** Only the sweep lists them. */
+  readonly requests: Request[] = [];
+  readonly hits: Plan['hits'];
   readonly violations: Violation[] = [];
   readonly occurred = new Set<string>();
   readonly story: string[] = [];
@@ -234,7 +259,8 @@ export class Ledger {
   /** Starts the events that are aimed at a moment. Returns how long they hold up its call. */
   onMoment: (job: Job, moment: string, process?: Process) => number;
 
-  constructor({ settings }: Plan) {
+  constructor({ settings, hits }: Plan) {
+    this.hits = hits;
     this.settings = { ...settings };
     this.queues = settings.queues ?? ['default'];
     this.isCalm = settings.isCalm === true;
@@ -245,6 +271,7 @@ export class Ledger {
 
   note(text: string, process = clock.process) {
     if (!text.startsWith(' ')) this.notedAt = clock.now;
+    if (/^(calls|starts|ends) /.test(text)) process.hasRunCode = true;
     this.story.push(`${(clock.now / 1_000).toFixed(3).padStart(9)}  ${process.name.padEnd(9)}${text}`);
   }
 

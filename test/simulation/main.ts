@@ -3,25 +3,24 @@ import 'reflect-metadata';
 import './clock.js';
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
-import { show } from './actions.js';
 import { GUARANTEES } from './checks/index.js';
 import { replaceTimeAndRandomness } from './clock.js';
 import { DRILLS } from './drills/index.js';
-import type { Ledger } from './ledger.js';
-import { type Plan, SCENE_VOCABULARY, VOCABULARY } from './plan.js';
-import { planOf } from './seeds.js';
-import { shrink } from './shrink.js';
+import { SCENE_VOCABULARY, VOCABULARY } from './plan.js';
+import { guaranteeOf, Report } from './report.js';
+import { planOf, storiesOf } from './seeds.js';
 import { simulate } from './simulate.js';
+import { missedOperations, missedTimers } from './sweep/coverage.js';
+import { ROWS, STORIES, type Story } from './sweep/stories.js';
+import { parseCase, runCase, type Share, Sweep } from './sweep/sweep.js';
 
 /** Fewer runs can miss a rare feature by chance. */
 const RUNS_FOR_COVERAGE = 1_000;
-const MAX_STORIES = 3;
 const SUBJECTS = [
   ...VOCABULARY.jobs,
   'bullmq',
   ...VOCABULARY.actions,
   ...SCENE_VOCABULARY.scenes,
-  ...SCENE_VOCABULARY.mishaps,
   ...Object.keys(DRILLS),
   'strangers',
   'encryptionKeys',
@@ -32,6 +31,10 @@ const USAGE = `Usage: npm run test:simulation -- [options]
   --runs=M      Defaults to 1,000.
   --seconds=S   Starts no run after this time.
   --only=NAME   Skips the seeds without such a job, action or scene, as in --only=steps.
+  --sweep       Runs the sweep instead of seeds: each kind of fault at each request of each story.
+  --stories=RE  Sweeps only the stories that match, as in --stories=sleeping/cancel or --stories=broker.
+  --every=N     Runs one in N of a story's cases. Defaults to 1 for --sweep, and to 4 for a seed.
+  --case=NAME   Runs one case of the sweep.
   --rule=NAME   Fails only for this rule, and stops at the first run that breaks it.
   --story       Prints the whole story of every run, and does not shrink.
   --coverage    Prints the line coverage of each feature, and fails below 90 %. It needs about 1,000 runs.
@@ -40,13 +43,13 @@ const USAGE = `Usage: npm run test:simulation -- [options]
 function readOptions() {
   const typed = (type: string, names: string[]) => names.map((name) => [name, { type }]);
   const options = Object.fromEntries([
-    ...typed('string', ['seed', 'runs', 'seconds', 'rule', 'only']),
+    ...typed('string', ['seed', 'runs', 'seconds', 'rule', 'only', 'stories', 'every', 'case']),
     // The script that starts this program measures the coverage.
-    ...typed('boolean', ['story', 'calls', 'coverage', 'help']),
+    ...typed('boolean', ['sweep', 'story', 'calls', 'coverage', 'help']),
   ]);
   try {
     const { values } = parseArgs({ options });
-    for (const name of ['seed', 'runs', 'seconds'].filter((each) => each in values)) {
+    for (const name of ['seed', 'runs', 'seconds', 'every'].filter((each) => each in values)) {
       const least = name === 'seed' ? 0 : 1;
       if (!/^\d{1,15}$/.test(values[name]) || values[name] < least)
         throw new Error(`--${name} must be an integer of at least ${least}.`);
@@ -56,6 +59,9 @@ function readOptions() {
       throw new Error(`--rule must be one of: ${Object.values(GUARANTEES).join(' ')}`);
     if ('only' in values && !SUBJECTS.includes(values.only))
       throw new Error(`--only must be one of: ${SUBJECTS.join(' ')}`);
+    if ('stories' in values && !(values.sweep && STORIES.some(({ name }) => name.match(values.stories))))
+      throw new Error('--stories needs --sweep, and must match a story of test/simulation/sweep/states.ts.');
+    if ('case' in values) values.case = parseCase(values.case);
     if (!values.help)
       return {
         seed: randomInt(2 ** 31),
@@ -71,71 +77,68 @@ function readOptions() {
   }
 }
 
-const guaranteeOf = (rule: string) =>
-  Object.keys(GUARANTEES).find((name) => GUARANTEES[name].split(' ').includes(rule));
-
-const violationIn = ({ violations }: Ledger, rule = options.rule) =>
-  violations.find((each) => each.rule === (rule ?? each.rule));
-
-function printStory({ settings, events }: Plan, ledger: Ledger) {
-  const jobs = events
-    .flatMap((event) => event.jobs ?? event.next?.jobs ?? [])
-    .map(({ name, ...job }) => `  ${name}: ${show(job)}`);
-  const text = [`  settings: ${show(settings)}`, ...jobs, ...ledger.story].join('\n');
-  console.log(text.replaceAll(/[\da-f]{32}/g, (id) => ledger.withId(id)[0]?.name ?? id));
-}
-
-async function printShrunk(plan: Plan, rule: string) {
-  const smallest = await shrink(
-    plan,
-    async (smaller) => violationIn(await simulate(smaller), rule) !== undefined,
-  );
-  const ledger = await simulate(smallest, options.calls);
-  printStory(smallest, ledger);
-  console.log(`  ${violationIn(ledger, rule).text}\n`);
-}
-
 const options = readOptions();
-const counts = new Map<unknown, number>();
-const total = { passed: 0, failed: 0 };
-const shownRules = new Set<string>();
+const report = new Report(options);
+const showsCalls = options.story && options.calls;
+const sweep = new Sweep(showsCalls);
+const isDone = () => process.uptime() >= options.seconds || (options.rule && report.failed > 0);
+
+async function runStory(story: Story, share: Share) {
+  for await (const { name, plan, ledger } of sweep.casesOf(story, share)) {
+    await report.add(`Case ${name}`, `--case=${name}`, plan, ledger);
+    if (isDone()) return;
+  }
+}
+
+async function runSeed(seed: number) {
+  const stories = storiesOf(seed, options.every);
+  for (const [story, share] of (options.only ?? 'sweep') === 'sweep' ? stories : [])
+    if (!isDone()) await runStory(story, share);
+  if (stories.length > 0) return;
+  const plan = planOf(seed);
+  const subject = new RegExp(`"(class|type|scene)":"${options.only}"|"${options.only}":\\d`);
+  if (options.only && !subject.test(JSON.stringify(plan))) return;
+  await report.add(`Seed ${seed}`, `--seed=${seed} --runs=1`, plan, await simulate(plan, { showsCalls }));
+}
+
+async function runSeeds() {
+  const { counts } = report;
+  let seed = options.seed;
+  for (; seed < options.seed + options.runs && !isDone(); seed += 1) await runSeed(seed);
+  console.log(`Seeds ${options.seed} to ${seed - 1}, and in how many of their runs each of these occurred:`);
+  for (const [group, names] of Object.entries(COUNTED))
+    console.log(`  ${group}: ${names.map((name) => `${name} ${counts.get(name) ?? 0}`).join(', ')}`);
+  const missing = Object.values(COUNTED)
+    .flat()
+    .filter((name) => !counts.has(name));
+  if (!options.only && seed - options.seed >= RUNS_FOR_COVERAGE)
+    report.addMissing('These never occurred', missing);
+}
+
+async function runSweep() {
+  const { every = 1, stories: pattern } = options;
+  const stories = STORIES.filter(({ name }) => new RegExp(pattern).test(name));
+  for (const [index, story] of stories.entries()) {
+    await runStory(story, { every, remainder: index });
+    if (isDone()) return console.log(`The sweep has stopped in the story ${story.name}.`);
+  }
+  console.log(`The sweep has run ${stories.length} of its ${STORIES.length} stories.`);
+  if (ROWS.every((row) => row.some((story) => stories.includes(story))))
+    report.addMissing('The sweep has no story for these calls', missedOperations());
+  if (every === 1 && stories.length === STORIES.length)
+    report.addMissing('No fault of the sweep hits these timers', missedTimers());
+}
+
+async function runOneCase({ story, hits }: ReturnType<typeof parseCase>) {
+  const { name, plan, ledger } = await runCase(story, hits, { showsCalls });
+  await report.add(`Case ${name}`, `--case=${name}`, plan, ledger);
+}
+
 // Workers read their variables, and a run must be the same on every machine.
 process.env = {};
 process.removeAllListeners('warning');
 replaceTimeAndRandomness();
 
-let seed = options.seed;
-const isDone = () => process.uptime() >= options.seconds || (options.rule && total.failed > 0);
-for (; seed < options.seed + options.runs && !isDone(); seed += 1) {
-  const plan = planOf(seed);
-  if (
-    options.only &&
-    !new RegExp(`"(class|type|scene)":"${options.only}"|"${options.only}":\\d`).test(JSON.stringify(plan))
-  )
-    continue;
-  const ledger = await simulate(plan, options.story && options.calls);
-  const violation = violationIn(ledger);
-  for (const name of ledger.occurred) counts.set(name, (counts.get(name) ?? 0) + 1);
-  total[violation ? 'failed' : 'passed'] += 1;
-  if (options.story) printStory(plan, ledger);
-  if (!violation) continue;
-  const { rule, text } = violation;
-  console.log(`Seed ${seed} breaks "${guaranteeOf(rule)}" (${rule}): ${text}`);
-  console.log(`  npm run test:simulation -- --seed=${seed} --runs=1 --rule=${rule}`);
-  if (options.story || shownRules.has(rule) || shownRules.size >= MAX_STORIES) continue;
-  shownRules.add(rule);
-  await printShrunk(plan, rule);
-}
-
-console.log(`Seeds ${options.seed} to ${seed - 1}, and in how many of their runs each of these occurred:`);
-for (const [group, names] of Object.entries(COUNTED))
-  console.log(`  ${group}: ${names.map((name) => `${name} ${counts.get(name) ?? 0}`).join(', ')}`);
-const missing = Object.values(COUNTED)
-  .flat()
-  .filter((name) => !counts.has(name));
-if (!options.only && missing.length > 0 && seed - options.seed >= RUNS_FOR_COVERAGE) {
-  console.log(`These never occurred: ${missing.join(', ')}.`);
-  total.failed += 1;
-}
-console.log(`${total.passed} passed, ${total.failed} failed`);
-process.exitCode = total.failed > 0 ? 1 : 0;
+await (options.case ? runOneCase(options.case) : options.sweep ? runSweep() : runSeeds());
+console.log(`${report.passed} passed, ${report.failed} failed`);
+process.exitCode = report.failed > 0 ? 1 : 0;

@@ -68,7 +68,15 @@ export class Observer {
     if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state))
       job.statuses.length = 0;
     // BullMQ's `remove()` can delete a waiting job and its status in one commit, without cancelling it first.
-    if (status === null && job.hasStatus && job.state === 'waiting' && ledger.had(job, /^remove$/))
+    // A push that meets the key of another job also deletes its own status, and may create it again.
+    const isPushed = Math.min(job.storedAt, job.push.endedAt) < Infinity;
+    if (
+      status === null &&
+      job.hasStatus &&
+      job.state === 'waiting' &&
+      isPushed &&
+      ledger.had(job, /^remove$/)
+    )
       job.statuses.push({ at: clock.now, state: 'cancelled' });
     if (status === null || status.state === job.stateAt(Infinity)) return;
     const { state, result, error } = status;

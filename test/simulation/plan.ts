@@ -23,9 +23,8 @@ export const VOCABULARY = {
 /** What only the scenes and the runs with another application or with encryption have. */
 export const SCENE_VOCABULARY = {
   scenes: words(
-    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys',
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops sweep',
   ),
-  mishaps: words('meetings brokenFlows lateClaims blindPushes lateTallies blockedLoops'),
   controls: words('throttle pauseGroup clearGroup setLimits suspend failure-hook'),
   batches: words('collector'),
   applications: words('postponed'),
@@ -39,6 +38,8 @@ export interface Plan {
   seed: number;
   settings: Record<string, any>;
   events: PlannedEvent[];
+  /** The faults of a case of the sweep, by the numbers of their requests. */
+  hits?: Record<number, Fault>;
 }
 
 /** What a piece of the application's code does: how long it takes, and how its first calls end. Later calls succeed. */
@@ -92,6 +93,8 @@ export interface Fault {
   type: string;
   ms?: number;
   skip?: number;
+  /** Whether it comes before the request leaves. Defaults to chance. */
+  isEarly?: boolean;
   onlyWrites?: true;
   /** Polls are neither reads nor writes. */
   onlyReads?: true;

@@ -33,12 +33,17 @@ const textOf = (value: unknown) => JSON.stringify(value)?.replaceAll('\\', '') ?
 export class Servers {
   /** The kind and name of every record that may have been written. */
   readonly #records = new Map<string, string[]>();
+  /** In how many days each record was last to be due and to expire, which a read does not show. */
+  readonly #lifetimes = new Map<string, string>();
   readonly #messages = new Set<string>();
   readonly #armed = new Set<Fault & { process: Process; until: number }>();
   readonly #random: Random;
   readonly #draws = new Map<string, Random>();
   readonly #queue;
   readonly #state;
+  /** The requests since the last change. A repetition of one is a poll or a renewal. */
+  readonly #unchanged = new Set<string>();
+  #requests = 0;
   /** Kills, freezes or stops a process. */
   onProcessFault: (process: Process, fault: Fault) => void;
   /** The jobs of a drill are not in the ledger, and nobody observes them. */
@@ -103,6 +108,7 @@ export class Servers {
     const store = (this.#state ?? this.#queue).stateStore();
     const reads = [...this.#records.values()].map(async ([kind, name]) => ({
       kind,
+      lifetime: this.#lifetimes.get(kind + name),
       ...(await store.read(kind, [name])).records[0],
     }));
     return (await Promise.all(reads)).filter(({ name }) => name !== undefined);
@@ -159,16 +165,23 @@ export class Servers {
     );
     const isTurn = isWrite && request.includes(':collector:');
     const subjects = isTurn ? [...jobs, 'a collector'] : jobs;
-    // Only a fault needs the description.
-    const call = this.#armed.size > 0 || holdMs > 0 ? describe(method, args, subjects) : '';
+    const number = (this.#requests += 1);
+    const hit = ledger.hits?.[number];
+    const call = this.#armed.size > 0 || holdMs > 0 || hit ? describe(method, args, subjects) : '';
+    const action = isAck ? 'ack' : args[0]?.store ? 'store' : method;
+    const list = ledger.hits && this.#lister(process, number, action, isWrite);
+    if (list && request !== '' && this.#isNew(`${process.name} ${method}${request}`, isWrite, settlements))
+      list(describe(method, args, subjects), request);
+    if (hit?.forMs) this.arm(process, [{ ...hit, rate: 1, server }]);
     const fault =
-      this.#faultFor(process, server, isAck ? 'ack' : args[0]?.store ? 'store' : method, isWrite, call) ??
+      hit ??
+      this.#faultFor(process, server, action, isWrite, call) ??
       (holdMs > 0 ? { type: 'slow', ms: holdMs } : undefined);
     const { type, ms = 50 } = fault ?? {};
     if (fault) this.#noteFault(process, fault, call, jobs);
     if (isTurn) ledger.tag('collector');
     // A process can be hit before or after its request leaves, and a call can be slow in either direction.
-    const isEarly = fault && (holdMs > 0 || this.#random.chance(0.5));
+    const isEarly = fault && (fault.isEarly ?? (holdMs > 0 || this.#random.chance(0.5)));
     if (['kill', 'freeze', 'stop'].includes(type)) {
       this.onProcessFault(process, fault);
       if (isEarly) await moveTo(process);
@@ -181,6 +194,8 @@ export class Servers {
       const failed = method === 'settle' && ledger.isBroker ? await this.#failedBodies() : [];
       const reply = await target[method](...args);
       this.#findLeak(`The reply to ${method}()`, reply);
+      if (list && request === '' && (reply?.records ?? reply)?.length > 0)
+        list(`${method}()`, textOf(reply), true);
       const kept = failed.length > 0 ? await this.#failedBodies() : [];
       for (const body of failed.filter((each) => !kept.includes(each)))
         for (const listener of process.onPruned) runIn(process, 1, () => listener(Buffer.from(body)));
@@ -192,6 +207,7 @@ export class Servers {
       }
       if (type === 'duplicate') this.#watch(process, method, args, await target.store(args[0]));
       this.#watch(process, method, args, reply);
+      if (isWrite && ledger.hits) this.#noteLifetimes(args[0]?.writes ?? args[0]);
       if (isWrite) this.onChange?.(request, server === 'queue');
       return reply;
     };
@@ -204,6 +220,28 @@ export class Servers {
     if (method === 'commit') return type === 'reject' ? { status: 'refused', error } : failedWrite(error);
     if (!(method in OUTCOMES)) throw error;
     return args[0].map(() => (type === 'reject' ? { status: 'refused', error } : OUTCOMES[method](error)));
+  }
+
+  /** Returns a function that lists a request for the sweep. Only its reply shows whether a poll is worth that. */
+  #lister(process: Process, number: number, action: string, isWrite: boolean) {
+    const { requests, phase, isBroker } = this.ledger;
+    const [at, followsCode, firing] = [clock.now, process.hasRunCode, process.firings.at(-1)];
+    const mayRepeat = isBroker && (action === 'store' || action === 'ack');
+    if (isWrite) process.hasRunCode = false;
+    const facts = { number, process, at, phase, action, isWrite, mayRepeat, followsCode, firing };
+    return (call: string, text: string, isFetch = false) => requests.push({ ...facts, call, text, isFetch });
+  }
+
+  #noteLifetimes(writes: unknown) {
+    const daysOf = (time) => time && Math.round((time.inMs ?? time.at - Date.now()) / 86_400_000);
+    for (const { kind, name, put } of [writes].flat().filter((each) => each?.put))
+      this.#lifetimes.set(kind + name, [put.due, put.expires].map(daysOf).join());
+  }
+
+  #isNew(request: string, isWrite: boolean, settlements: { operation: string }[]) {
+    if (this.#unchanged.has(request)) return false;
+    if (isWrite && settlements[0]?.operation !== 'extend') this.#unchanged.clear();
+    return this.#unchanged.add(request);
   }
 
   #findLeak(title: string, value: unknown) {

@@ -22,8 +22,16 @@ const LONGEST_FAULT_PHASE_MS = 70_000;
 const LONGEST_CRASH_PHASE_MS = 1_800_000;
 /** For the planned delays, sleeps and hangs that remain when the faults stop. */
 const OWN_WAITS_MS = 30_000 + HANG_MS;
+const INCIDENTAL =
+  /\[\{"attempts".*?\}\]|"(attempts|worker|run|writer|origin|token|wake|\w*[vV]ersion)":"?[\w-]*"?|\w*\d\w{2,}/g;
 
-export async function simulate(plan: Plan, showsCalls = false) {
+interface Options {
+  showsCalls?: boolean;
+  /** The stored data with which earlier runs of a story have recovered. The later phases would only repeat themselves. */
+  endStates?: Set<string>;
+}
+
+export async function simulate(plan: Plan, { showsCalls = false, endStates }: Options = {}) {
   const ledger = new Ledger(plan);
   const program = DRILLS[plan.settings.scene];
   const drill = program && new Drill(ledger, plan.seed, showsCalls);
@@ -34,7 +42,7 @@ export async function simulate(plan: Plan, showsCalls = false) {
     const hasEnded = await inVirtualTime(plan.seed, () =>
       drill
         ? drill.perform(program)
-        : new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run(),
+        : new Simulation(JSON.parse(JSON.stringify(plan)), ledger, showsCalls).run(endStates),
     );
     if (!hasEnded) ledger.report(broken`busy-loop: The run does not come to an end.`);
   } finally {
@@ -65,7 +73,7 @@ class Simulation {
     this.#actions = new Actions(ledger, this.#servers, this.#cluster);
   }
 
-  async run() {
+  async run(endStates?: Set<string>) {
     const { ledger } = this;
     this.#observer = new Observer(
       ledger,
@@ -80,13 +88,34 @@ class Simulation {
     await this.#injectFaults();
     ledger.phase = 'recovery';
     ledger.note('--- The faults stop.');
-    await sleep(Math.max(...ledger.faults.map(({ at, ms }) => at + ms)) - clock.now + 200);
+    await sleep(this.#faultsEndAt - clock.now + 200);
     if (!ledger.isCalm) this.#actions.resumeAll();
     if (!(await this.#recover())) return;
     if (ledger.isCalm) await audit(ledger, this.#observer.client);
     await auditStarts(ledger, this.#observer.client);
+    const endState = endStates && (await this.#endState());
+    if (endStates?.has(endState)) return;
     await this.#repair();
     if (ledger.violations.length === 0) await this.#expire();
+    if (ledger.violations.length === 0) endStates?.add(endState);
+  }
+
+  /** What the jobs and the records have come to, without ids, exact times and the history of attempts. */
+  async #endState() {
+    const { jobs, charges, faults } = this.ledger;
+    const records = (await this.#servers.storedRecords()).map(
+      ({ kind, name, value, lifetime }) => `${kind} ${name} ${value}`.replaceAll(INCIDENTAL, '') + lifetime,
+    );
+    return JSON.stringify([
+      faults.length > 0,
+      jobs.map(({ name, state, isListedAsFailed, owed }) => [name, state, isListedAsFailed, owed]),
+      [...charges.values()].map(({ refundedAt }) => refundedAt < Infinity),
+      records.sort(),
+    ]);
+  }
+
+  get #faultsEndAt() {
+    return Math.max(...this.ledger.faults.map(({ at, ms }) => at + ms));
   }
 
   async #injectFaults() {
@@ -150,7 +179,10 @@ class Simulation {
     for (
       let quiet = 0;
       quiet < quietSeconds && clock.now < deadline;
-      quiet = (await this.#isBusy()) ? 0 : quiet + 2
+      quiet =
+        (await this.#isBusy()) || clock.now < this.#faultsEndAt + 2_000 * Number(Boolean(ledger.hits))
+          ? 0
+          : quiet + 2
     ) {
       for (const job of ledger.jobs) {
         const latest = new Map(job.waits.map(({ step, endedAt }) => [step, endedAt]));

@@ -50,6 +50,11 @@ scheduled jobs, jobs with steps, batches and flows, which the tables do not coun
 
 A run whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed.
 
+## Faults at every request
+
+These runs hit whichever request is in flight. The simulation's [sweep](../../CONTRIBUTING.md#the-sweep) adds the rare moments: it injects each kind of fault at
+each request of each operation and timer, on servers in memory.
+
 ## Setup
 
 This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs}${flagsOf(options.forced)} --write-docs\`, on

@@ -70,14 +70,19 @@ export async function askChecker(
   return sentBy(module, [scenario, target, String(seed), ...rules], copy);
 }
 
-/** Runs the simulation on a copy until a seed breaks the rule. Without a rule, every seed must pass. */
-export async function askSimulation(copy: string, rule?: string): Promise<readonly Finding[]> {
-  const flags = ['--seed=1', '--runs=1000', ...(rule ? [`--rule=${rule}`] : [])];
+/** Runs the simulation on a copy until a run breaks the rule. Without a rule, every run must pass. */
+export async function askSimulation(
+  copy: string,
+  stories?: string,
+  rule?: string,
+): Promise<readonly Finding[]> {
+  const runs = stories ? ['--sweep', `--stories=${stories}`] : ['--seed=1', '--runs=1000'];
+  const flags = [...runs, ...(rule ? [`--rule=${rule}`] : [])];
   const { code, output } = await endOf(
     spawn(process.execPath, [join(copy, 'test/simulation/main.js'), ...flags], { detached: true }),
     LONGEST_SIMULATION_MS,
   );
-  const [violation] = output.match(/^Seed \d+ breaks .*/m) ?? [];
+  const [violation] = output.match(/^(Seed|Case) \S+ breaks .*/m) ?? [];
   const verdict = violation ? 'objects' : code === 0 ? 'passes' : 'breaks';
   return [{ title: `simulation: ${rule ?? 'any rule'}`, verdict, message: violation ?? output.slice(-500) }];
 }

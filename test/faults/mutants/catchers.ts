@@ -32,7 +32,8 @@ export function backendOf(caughtBy: CaughtBy): string | undefined {
 
 /** The name of a catcher in the report. */
 export function nameOf(caughtBy: CaughtBy): string {
-  if ('simulation' in caughtBy) return 'the simulation';
+  if ('simulation' in caughtBy)
+    return caughtBy.stories ? `the sweep of ${caughtBy.stories}` : 'the simulation';
   if (isBySuite(caughtBy)) return `the suite on ${caughtBy.suite}`;
   return isByChecker(caughtBy)
     ? `the checker of ${caughtBy.scenario} on ${caughtBy.target}, seed ${caughtBy.seed}`
@@ -41,7 +42,7 @@ export function nameOf(caughtBy: CaughtBy): string {
 
 /** Runs a catcher on a copy of the library. */
 export function ask(good: string, copy: string, caughtBy: CaughtBy): Promise<readonly Finding[]> {
-  if ('simulation' in caughtBy) return askSimulation(copy, caughtBy.simulation);
+  if ('simulation' in caughtBy) return askSimulation(copy, caughtBy.stories, caughtBy.simulation);
   if (isBySuite(caughtBy)) {
     return askCases(copy, caughtBy.suite, [...controlsOf(caughtBy), ...caughtBy.cases]);
   }
@@ -50,7 +51,7 @@ export function ask(good: string, copy: string, caughtBy: CaughtBy): Promise<rea
 
 /** Runs a catcher on the unchanged copy, where it must pass. */
 export function askOfGood(good: string, caughtBy: CaughtBy): Promise<readonly Finding[]> {
-  if ('simulation' in caughtBy) return askSimulation(good);
+  if ('simulation' in caughtBy) return askSimulation(good, caughtBy.stories);
   return isByChecker(caughtBy)
     ? askChecker(good, good, { ...caughtBy, rules: [] })
     : ask(good, good, caughtBy);

@@ -10,6 +10,7 @@ import { rabbitMqMutants } from './rabbitmq.mutants.js';
 import { redisMutants } from './redis.mutants.js';
 import { secretMutants } from './secrets.mutants.js';
 import { simulationMutants } from './simulation.mutants.js';
+import { sweepMutants } from './sweep.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
@@ -34,4 +35,5 @@ export const sourceMutants: SourceMutants = {
   ...stepMutants,
   ...secretMutants,
   ...simulationMutants,
+  ...sweepMutants,
 };

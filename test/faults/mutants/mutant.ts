@@ -55,6 +55,8 @@ export interface CaughtByChecker {
 /** The rule of the simulation that one of its first seeds must break. */
 export interface CaughtBySimulation {
   readonly simulation: string;
+  /** A pattern for stories of the sweep, which then run in place of the seeds. */
+  readonly stories?: string;
 }
 
 export type CaughtBy = CaughtByCases | CaughtByTests | CaughtByChecker | CaughtBySimulation;

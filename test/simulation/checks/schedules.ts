@@ -1,17 +1,21 @@
 // A schedule pushes one job for each due time that it has no reason to drop.
 import { SCHEDULE_RUNS } from '../actions.js';
 import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
-import { firstEndOf, isMissedByClear } from './jobs.js';
+import { firstEndOf, isMissedByClear, isOpen } from './jobs.js';
 
 export function* schedulesFire(ledger: Ledger) {
   for (const { event } of ledger.actions.filter(({ type, reply }) => type === 'schedule' && reply)) {
     const [{ name, options }] = event.jobs;
-    const jobs = ledger.named(name).filter((job) => job.isAccepted || (job.hasStatus && !job.key));
+    // A job that has ended on its way to the queue counts too, but not one that has nothing but a waiting status.
+    const jobs = ledger
+      .named(name)
+      .filter((job) => job.isAccepted || (job.hasStatus && !job.key && !isOpen(job.state)));
     const times = jobs.flatMap(({ scheduledAt }) => scheduledAt ?? []);
     const isBlocked = event.options.overlap && jobs.some((job) => isMissedByClear(ledger, job));
-    if (jobs.length < SCHEDULE_RUNS && !options.uniqueKey && !isBlocked)
+    const extra = ledger.actions.filter(({ type }) => type === 'runNow').length;
+    if (jobs.length < SCHEDULE_RUNS && !options.uniqueKey && !isBlocked && !ledger.occurred.has('unschedule'))
       yield broken`schedule-stranded: The schedule of ${name} stops after [${jobs}].`;
-    if (jobs.length > SCHEDULE_RUNS || new Set(times).size < times.length)
+    if (jobs.length > SCHEDULE_RUNS + extra || new Set(times).size < times.length)
       yield broken`ran-again: A schedule fires too often: ${jobs}.`;
   }
 }

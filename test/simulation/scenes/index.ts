@@ -1,9 +1,9 @@
 import { VOCABULARY, words } from '../plan.js';
+import { blockedLoops } from './blocked-loops.js';
 import { crashes } from './crashes.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
 import { limits, orderedGroups } from './limits.js';
-import { blindPushes, blockedLoops, brokenFlows, lateClaims, lateTallies, meetings } from './mishaps.js';
 import { Scene } from './scene.js';
 import { lateKeys, secrets } from './secrets.js';
 import { families, sagas, signals, stalls } from './steps.js';
@@ -11,7 +11,6 @@ import { families, sagas, signals, stalls } from './steps.js';
 const COMMON = [signals, sagas, duels, bursts, batches, limits];
 const CALM = [...COMMON, statuses, schedules, ...COMMON, statuses, keys, families, duels, orderedGroups];
 const FAULTY = [...COMMON, keys, schedules, stalls];
-const MISHAPS = [meetings, brokenFlows, lateClaims, blindPushes, lateTallies, blockedLoops];
 
 /** The scenes and the profiles take turns, because chance leaves out some pairs for hundreds of seeds. */
 function play(scenes: typeof COMMON, seed: number, turn: number) {
@@ -40,8 +39,8 @@ export function encryptedScene(seed: number, turn: number) {
   return { seed, settings, events };
 }
 
-export function mishapScene(seed: number, turn: number) {
-  const { settings, events } = play(MISHAPS, seed, turn);
+export function blockedScene(seed: number, turn: number) {
+  const { settings, events } = play([blockedLoops], seed, turn);
   return { seed, settings, events };
 }
 

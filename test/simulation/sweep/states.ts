@@ -1,0 +1,394 @@
+// The starting states of the sweep, and the operations that apply to each.
+import type { JobPlan, PlannedEvent, StepPlan } from '../plan.js';
+
+export interface State {
+  /** Creates the jobs. The operations concern the one named `job`. */
+  work: PlannedEvent;
+  /** Operations that lead to the state. */
+  after?: string;
+  /** The state of `job` when the operation starts. The sweep fails if it is another. */
+  is?: string;
+  /** Names of `operations.ts`. `a+b` is one story, in which `b` follows `a`. `run` stands for the push and the workers. */
+  operations: string;
+  settings?: Record<string, unknown>;
+  /** A broker has no groups. */
+  needsGroups?: true;
+}
+
+const job = (options = {}, fields: Partial<JobPlan> = {}): JobPlan => ({ name: 'job', options, ...fields });
+const named = (name: string, plan = job()): JobPlan => ({ ...plan, name });
+const withSteps = (steps: Omit<StepPlan, 'name'>[], options = {}) =>
+  job(options, {
+    class: 'steps',
+    steps: steps.map((step, index) => ({ ...step, name: step.type + (index + 1) })),
+  });
+const bull = (options = {}, fields = {}) => ({
+  type: 'add',
+  jobs: [job(options, { class: 'bullmq', ...fields })],
+});
+const push = (plan: JobPlan) => ({ type: 'push', jobs: [plan] });
+const many = (type: string, jobs: JobPlan[], options = {}) => ({ type, jobs, options });
+const schedule = (plan: JobPlan, options = {}) => many('schedule', [plan], { everySeconds: 2, ...options });
+
+const TRACK = { track: true };
+const KEY = { uniqueKey: 'a' };
+const DELAY = { delaySeconds: 3 };
+const BACKOFF = { maxAttempts: 2, backoff: 3 };
+const DEBOUNCE = { debounce: { key: 'a', seconds: 2 } };
+const GROUP = { group: 'x' };
+const ORDERED = { limits: { perGroup: { concurrency: 1, ordered: true } } };
+const LONG = { ms: 2_500 };
+const FAILS = { does: ['fail'] };
+const THROWS = { does: ['throw'] };
+
+const RUN = { type: 'run' } as const;
+const UNDOABLE = { type: 'run', undo: {} } as const;
+const BAD_UNDO = { type: 'run', undo: FAILS } as const;
+const FAILING = { type: 'run', ...FAILS } as const;
+const SLEEP = { type: 'sleep', seconds: 2 } as const;
+const WAIT = { type: 'wait' } as const;
+const child = (plan: JobPlan, name = 'child') => ({ type: 'child', child: named(name, plan) }) as const;
+
+const JOBS: Record<string, State> = {
+  plain: { work: push(job({ maxAttempts: 2, backoff: 1 }, THROWS)), operations: 'run' },
+  several: {
+    work: many('pushMany', [job(TRACK), named('keyed', job(KEY)), named('plain')]),
+    operations: 'run',
+  },
+  chunk: {
+    work: many('pushMany', [
+      job(TRACK, { class: 'chunk' }),
+      named('bad', job({}, { class: 'chunk', ...FAILS })),
+    ]),
+    settings: { hasChunks: true },
+    operations: 'run',
+  },
+  awaited: {
+    work: push(job(TRACK, { awaited: true, hasProgress: true, does: ['defer'] })),
+    operations: 'run',
+  },
+  expired: {
+    work: push(job({ ...TRACK, expiresInSeconds: 1 })),
+    settings: { backlogMs: 2_000 },
+    operations: 'run',
+  },
+  shortHistory: {
+    work: push(job({ ...TRACK, maxAttempts: 3 })),
+    settings: { history: { maxAgeSeconds: 2 } },
+    operations: 'run',
+  },
+  waiting: {
+    work: push(job(TRACK)),
+    settings: { backlogMs: 3_000 },
+    is: 'waiting',
+    operations: 'cancel reschedule clear',
+  },
+  delayed: {
+    work: push(job({ ...TRACK, ...DELAY })),
+    is: 'waiting',
+    operations: 'cancel cancelById removeWaiting reschedule rescheduleById promote clear',
+  },
+  delayedUntracked: { work: push(job(DELAY)), operations: 'cancel rescheduleById' },
+  running: { work: push(job(TRACK, LONG)), operations: 'run+cancel' },
+  inBackoff: {
+    work: push(job({ ...TRACK, ...BACKOFF }, THROWS)),
+    is: 'waiting',
+    operations: 'run cancel reschedule',
+  },
+  failed: {
+    work: push(job(TRACK, FAILS)),
+    is: 'failed',
+    operations: 'run+retry retryAll retryMatching retry+cancel forget flush forgetMatching',
+  },
+  succeeded: { work: push(job(TRACK)), is: 'succeeded', operations: 'clearHistory' },
+  chain: {
+    work: many('chain', [named('first', job(TRACK)), job({}, FAILS), named('last', job(TRACK))]),
+    is: 'failed',
+    operations: 'run+retry forget',
+  },
+  delayedChain: {
+    work: many('chain', [job({ ...TRACK, ...DELAY }), named('last', job(TRACK))]),
+    is: 'waiting',
+    operations: 'cancel clear',
+  },
+  untrackedChain: { work: many('chain', [job(DELAY), named('last', job(TRACK))]), operations: 'cancel' },
+};
+
+const KEYS: Record<string, State> = {
+  keyed: { work: push(job(KEY, LONG)), operations: 'run+drop join replace' },
+  keyedDelayed: {
+    work: push(job({ ...KEY, ...TRACK, ...DELAY })),
+    is: 'waiting',
+    operations: 'drop join replace+replace cancel+drop reschedule clear+drop',
+  },
+  keyedRunning: {
+    work: push(job({ ...KEY, ...TRACK }, LONG)),
+    is: 'running',
+    operations: 'replace cancel+join cancel+drop',
+  },
+  keyedWithNext: {
+    work: push(job({ ...KEY, ...TRACK }, LONG)),
+    after: 'replace',
+    is: 'running',
+    operations: 'replace cancel cancelRival clear',
+  },
+  keyedInBackoff: {
+    work: push(job({ ...KEY, ...BACKOFF, onDuplicate: 'replace' }, THROWS)),
+    is: 'waiting',
+    operations: 'run+replace',
+  },
+  keyedFailed: {
+    work: push(job({ ...KEY, ...TRACK }, { ...FAILS, ms: 300 })),
+    is: 'failed',
+    operations: 'run+drop retry+drop retry+lateDrop retryAll drop+retry',
+  },
+  keyedParked: {
+    work: push(withSteps([UNDOABLE, SLEEP], KEY)),
+    is: 'waiting',
+    operations: 'run+drop join replace cancel+drop',
+  },
+  keyedFailedSteps: {
+    work: push(withSteps([UNDOABLE, FAILING], KEY)),
+    is: 'failed',
+    operations: 'retry+drop',
+  },
+  debounced: {
+    work: push(job(DEBOUNCE)),
+    is: 'waiting',
+    operations: 'run debounce cancel+debounce reschedule clear',
+  },
+  debouncedRunning: {
+    work: push(job({ debounce: { key: 'a', seconds: 0.3 } }, { ms: 4_000 })),
+    is: 'running',
+    operations: 'debounce',
+  },
+  debouncedFailed: {
+    work: push(job({ debounce: { key: 'a', seconds: 0.3 } }, FAILS)),
+    is: 'failed',
+    operations: 'retry+debounce',
+  },
+};
+
+const STEPS: Record<string, State> = {
+  inStep: {
+    work: push(withSteps([UNDOABLE, { ...UNDOABLE, ...LONG, checkpoint: true }])),
+    is: 'running',
+    operations: 'run cancel',
+  },
+  stepInBackoff: {
+    work: push(withSteps([UNDOABLE, { ...RUN, ...THROWS, retries: BACKOFF }])),
+    operations: 'run cancel',
+  },
+  sleeping: { work: push(withSteps([UNDOABLE, SLEEP, RUN])), is: 'waiting', operations: 'run cancel clear' },
+  awaitingSignal: {
+    work: push(withSteps([UNDOABLE, WAIT, RUN])),
+    is: 'waiting',
+    operations: 'run+signal signalElsewhere cancel cancelElsewhere removeWaiting clear signal+cancel',
+  },
+  awaitingSignals: {
+    work: push(withSteps([WAIT, { ...WAIT, seconds: 3 }])),
+    is: 'waiting',
+    operations: 'keyedSignal+keyedSignal cancel',
+  },
+  pastDeadline: {
+    work: push(withSteps([UNDOABLE, WAIT])),
+    settings: { deadlineSeconds: 3 },
+    operations: 'run',
+  },
+  stopping: {
+    work: push(withSteps([UNDOABLE, { ...RUN, undo: LONG }, FAILING])),
+    is: 'running',
+    operations: 'run cancel',
+  },
+  failedStep: {
+    work: push(withSteps([RUN, FAILING])),
+    is: 'failed',
+    operations: 'run+retry forget flush forgetSteps+retry',
+  },
+  undone: { work: push(withSteps([UNDOABLE, FAILING])), is: 'failed', operations: 'retry retryAll forget' },
+  owingUndo: {
+    work: push(withSteps([BAD_UNDO, FAILING])),
+    is: 'failed',
+    operations: 'run retry retryUndos forget flush forgetSteps',
+  },
+  cancelledOwingUndo: {
+    work: push(withSteps([BAD_UNDO, WAIT])),
+    after: 'cancel',
+    is: 'cancelled',
+    operations: 'retryUndos forgetSteps',
+  },
+  gainingSteps: { work: push(job(DELAY, { class: 'gains-steps' })), operations: 'deploy' },
+};
+
+const FAMILIES: Record<string, State> = {
+  awaitingChild: {
+    work: push(withSteps([UNDOABLE, child(job({}, LONG))])),
+    is: 'waiting',
+    operations: 'run cancel cancelChild',
+  },
+  awaitingParkedChild: {
+    work: push(withSteps([UNDOABLE, child(withSteps([UNDOABLE, WAIT]))])),
+    is: 'waiting',
+    operations: 'signalChild cancel cancelChild clear',
+  },
+  failedChild: {
+    work: push(withSteps([RUN, child(job({}, FAILS))])),
+    is: 'failed',
+    operations: 'run retry retryChild retryAll forget',
+  },
+  undoneWithChild: {
+    work: push(withSteps([UNDOABLE, child(withSteps([UNDOABLE, FAILING]))])),
+    is: 'failed',
+    operations: 'retry retryChild flush',
+  },
+  suspendedChild: {
+    work: push(
+      withSteps([
+        { ...child(withSteps([RUN, SLEEP])), parallel: true },
+        { ...FAILING, ms: 300 },
+      ]),
+    ),
+    is: 'failed',
+    operations: 'run+retry',
+  },
+  childOwingUndo: {
+    work: push(withSteps([UNDOABLE, child(withSteps([BAD_UNDO, FAILING]))])),
+    is: 'failed',
+    operations: 'retry retryChildUndos+retry forget',
+  },
+  childOwingUndoTwice: {
+    work: push(
+      withSteps([UNDOABLE, child(withSteps([{ ...RUN, undo: { does: ['fail', 'fail'] } }, FAILING]))]),
+    ),
+    is: 'failed',
+    operations: 'retry',
+  },
+  onlyChildOwingUndo: {
+    work: push(withSteps([child(withSteps([BAD_UNDO, FAILING]))])),
+    is: 'failed',
+    operations: 'retry',
+  },
+};
+
+const FLOW = [
+  named('first', job(TRACK)),
+  job({ after: ['first'] }, FAILS),
+  named('last', job({ after: ['job'] })),
+];
+
+const BATCHES: Record<string, State> = {
+  batch: {
+    work: many('batch', [job(TRACK), named('other')]),
+    is: 'succeeded',
+    operations: 'run removeBatch',
+  },
+  openBatch: {
+    work: many('batch', [job(), named('added', job(TRACK))], { open: true, openMs: 300 }),
+    operations: 'run',
+  },
+  busyBatch: {
+    work: many('batch', [
+      job({}, { ms: 300 }),
+      named('other', job({}, { ms: 900 })),
+      named('last', withSteps([WAIT])),
+    ]),
+    operations: 'run',
+  },
+  keyedBatch: { work: many('batch', [job(KEY)]), operations: 'run+drop' },
+  chainedBatch: {
+    work: many('batch', [job(), named('next', job(TRACK, { follows: true }))]),
+    operations: 'run',
+  },
+  lateBatch: {
+    work: many('batch', [job({}, LONG)], { deadlineSeconds: 2, retentionSeconds: 600 }),
+    operations: 'run',
+  },
+  delayedMember: {
+    work: many('batch', [job({ ...TRACK, ...DELAY })]),
+    operations: 'cancel cancelBatch clear',
+  },
+  untrackedMember: { work: many('batch', [job(DELAY)]), operations: 'cancel cancelBatch clear' },
+  parkedMember: {
+    work: many('batch', [withSteps([UNDOABLE, WAIT])]),
+    is: 'waiting',
+    operations: 'cancel cancelBatch signal',
+  },
+  failedMember: {
+    work: many('batch', [job(TRACK, FAILS)]),
+    is: 'failed',
+    operations: 'run+retryBatch retry forget+retryBatch',
+  },
+  failedUntrackedMember: {
+    work: many('batch', [job({}, { does: ['fail', 'fail'] }), named('other')]),
+    is: 'failed',
+    operations: 'run+retry retryBatch+retryBatch',
+  },
+  flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch' },
+  runningFlow: {
+    work: many('flow', [job(TRACK, LONG), named('last', job({ ...TRACK, after: ['job'], runAnyway: true }))]),
+    is: 'running',
+    operations: 'cancel cancelBatch',
+  },
+};
+
+const SCHEDULES: Record<string, State> = {
+  schedule: { work: schedule(job()), operations: 'run runNow suspend unschedule' },
+  exclusiveSchedule: { work: schedule(job({}, LONG), { overlap: 'skip' }), operations: 'run' },
+  keyedSchedule: { work: schedule(job(KEY)), operations: 'run' },
+  missedSchedule: {
+    work: schedule(job(), { missed: 'all' }),
+    settings: { backlogMs: 7_000 },
+    operations: 'run',
+  },
+};
+
+const pair = (options: object, fields = {}) =>
+  many('pushMany', [job(options, { ms: 1_500, ...fields }), named('other', job(options))]);
+
+const LIMITS: Record<string, State> = {
+  limited: {
+    work: pair({}),
+    settings: { limits: { concurrency: 1 } },
+    operations: 'run pause setLimits resetLimits',
+  },
+  throttled: {
+    work: pair({}, { does: ['throttle'], ms: 1 }),
+    settings: { limits: { rate: { max: 1, perSeconds: 1 } } },
+    operations: 'run',
+  },
+  orderedGroup: {
+    work: pair({ ...GROUP, ...TRACK }, FAILS),
+    settings: ORDERED,
+    needsGroups: true,
+    operations: 'run pauseGroup clearGroup',
+  },
+  keyedInGroup: {
+    work: push(job({ ...KEY, ...TRACK, ...GROUP }, LONG)),
+    settings: ORDERED,
+    needsGroups: true,
+    is: 'running',
+    operations: 'replace',
+  },
+};
+
+const BULLMQ: Record<string, State> = {
+  bullDelayed: { work: bull({ jobId: 'a', delay: 3_000 }), operations: 'run+add remove+add removeAll' },
+  bullRunning: { work: bull({ attempts: 2 }, { ...LONG, ...THROWS }), operations: 'removeAll' },
+  bullFailed: { work: bull({ jobId: 'a' }, FAILS), is: 'failed', operations: 'run+retryJobs remove+add' },
+  bullRemoved: { work: bull({ jobId: 'a', removeOnComplete: true }), operations: 'run+add' },
+  bullDeduplicated: {
+    work: bull({ deduplication: { id: 'a', replace: true }, delay: 3_000 }),
+    operations: 'add',
+  },
+};
+
+export const STATES = {
+  ...JOBS,
+  ...KEYS,
+  ...STEPS,
+  ...FAMILIES,
+  ...BATCHES,
+  ...SCHEDULES,
+  ...LIMITS,
+  ...BULLMQ,
+};
