@@ -1,4 +1,8 @@
-import { describe, expect, test } from 'vitest';
+import { mkdirSync, rmdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { newJob } from '../support/backends/jobs.js';
+import { waitFor } from '../support/eventually.js';
 import { clientOf, openRedis, privateCluster, privateRedis } from '../support/redis/queue.js';
 import { documentedPermissions } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
@@ -69,6 +73,31 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
       0,
       [{ cause: 'rejecting', message: expect.stringMatching(/9\d %.*maxmemory/) }],
     ]);
+  });
+
+  test('reports a server that pushes have filled, although a small write still passes', async () => {
+    const server = await privateRedis(['--maxmemory', '4mb']);
+    const backend = await openRedis({ url: server.url });
+    const push = async () => (await backend.store([newJob({ body: `"${'x'.repeat(20_000)}"` })]))[0].status;
+    while ((await push()) === 'applied');
+    expect((await backend.checkServer()).write).toMatchObject({ status: 'rejecting' });
+  });
+
+  test('reports a server that cannot save, and its pushes name the disk', async () => {
+    const server = await privateRedis(['--save', '3600 1']);
+    const [backend, client] = [await openRedis({ url: server.url }), clientOf(server)];
+    // A snapshot cannot take the place of a folder.
+    const [, folder] = await client.config('GET', 'dir');
+    mkdirSync(join(folder, 'dump.rdb'));
+    onTestFinished(() => rmdirSync(join(folder, 'dump.rdb')));
+    await client.bgsave();
+    await waitFor('the failure', async () => (await client.info()).includes('rdb_last_bgsave_status:err'));
+    const naming = { message: expect.stringContaining('disk') };
+    expect(await backend.store([newJob()])).toMatchObject([{ status: 'refused', error: naming }]);
+    expect(await findingsOn(server.url, 'server')).toMatchObject({
+      code: 1,
+      findings: expect.arrayContaining([expect.objectContaining({ level: 'problem', ...naming })]),
+    });
   });
 
   test('reports the fullest node of a cluster', { tags: ['release'] }, async () => {

@@ -48,6 +48,7 @@ export const NOT_RUN: Record<string, string[]> = {
     'writeAccess',
     'oldestTransaction',
     'lockHolders',
+    'stuckCommit',
     'rowLockHolder',
     'tableLockHolder',
     'sampleJobs',

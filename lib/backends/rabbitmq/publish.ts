@@ -86,7 +86,7 @@ async function sendOnce(connection: Connection, action: string, message: Message
     });
     if (result.status === 'returned' || (result.status === 'unknown' && isMissing(result.cause)))
       session.declarations.forget(message.queue);
-    return attemptOf(action, result, isQuorum);
+    return attemptOf(action, result, isQuorum, session.alarm);
   } catch (cause) {
     // Connecting or declaring failed, so nothing was published.
     const error = translateError(cause, action);
@@ -122,7 +122,7 @@ async function declareRoute(
 }
 
 /** Decides whether the message may have been stored, and whether to send it again. */
-function attemptOf(action: string, result: PublishResult, isQuorum: boolean): Attempt {
+function attemptOf(action: string, result: PublishResult, isQuorum: boolean, alarm: string | null): Attempt {
   if (result.status === 'confirmed') return { outcome: { status: 'applied' }, retry: 'never' };
   if (result.status === 'oversized') {
     const error = new UnserializableJobException(
@@ -137,7 +137,10 @@ function attemptOf(action: string, result: PublishResult, isQuorum: boolean): At
       outcome === 'refused'
         ? 'The job was not stored, so it is safe to try again.'
         : 'The job may have been stored, so sending it again can create a duplicate.';
-    const error = new PublishNotConfirmedException(`${action}: ${problem}. ${advice}`, { cause });
+    const error = new PublishNotConfirmedException(
+      `${action}: ${problem}${describeAlarm(alarm)}. ${advice}`,
+      { cause },
+    );
     return { status: outcome, error };
   };
   if (status !== 'unknown') {
@@ -155,4 +158,9 @@ function attemptOf(action: string, result: PublishResult, isQuorum: boolean): At
   }
   const reason = cause === undefined ? 'in time' : `(${brokerText(cause)})`;
   return { outcome: failed('unknown', `RabbitMQ did not confirm the message ${reason}`), retry: 'never' };
+}
+
+/** The broker's reason is such as "low on disk". */
+function describeAlarm(alarm: string | null): string {
+  return alarm === null ? '' : `. It blocks publishing because of an alarm (${alarm})`;
 }

@@ -68,6 +68,9 @@ export function withoutArguments(error: unknown): unknown {
 const ADVICE: Record<string, string> = {
   NOPERM: 'Grant the commands and keys that docs/backends/redis.md lists.',
   WRONGTYPE: 'A key of the queue holds other data. Find what writes to it, or give the queue its own prefix.',
+  MISCONF:
+    'The server cannot save to its disk. Check whether that disk is full or read-only, and read its log.',
+  NOREPLICAS: 'Too few replicas are connected. Check them and min-replicas-to-write, then try again.',
   OOM: 'The server has reached its memory limit. Free some memory or raise maxmemory, then try again.',
 };
 

@@ -82,6 +82,11 @@ export function insertOfOneRow(dialect: SqlDialect, table: keyof typeof TEST_ROW
   return `${insertInto(dialect, table, COLUMNS[table].insert[0])} values (${TEST_ROWS[table](RANDOM_NAME[dialect.name])})`;
 }
 
+/** The same for a job whose body is the value of an expression. */
+export function insertOfJobWith(dialect: SqlDialect, body: string): string {
+  return insertOfOneRow(dialect, 'jobs').replace("'{}'", body);
+}
+
 function insertInto(dialect: SqlDialect, table: Table, columns: string): string {
   // MySQL reserves this word.
   const quoted = dialect.name === 'mysql' ? columns.replace('rank', '`rank`') : columns;

@@ -8,6 +8,7 @@ import {
 import { isReadOnly, isRowSecurity, type SqlFailure } from './dialects/driver-errors.js';
 import { AcquireFailed } from './executor/sql-executor.js';
 import { missingGrantOf, tableNamedIn } from './missing-grant.js';
+import { storageFaultOf } from './storage-errors.js';
 
 /** A statement was sent and failed. The cause is the driver's error. */
 export class StatementFailed extends Error {
@@ -72,11 +73,11 @@ export function translateError(error: unknown, action: string): unknown {
     unreachable: `the database is unreachable (${code}). Nothing was changed. Check that it is running.`,
     unknown:
       `the database did not respond (${code}). The change may have been applied, so repeating a push can ` +
-      'create a duplicate.',
+      'create a duplicate. If only writes hang, check whether its disk is full.',
     schema: `the queue's tables are missing or outdated. ${MIGRATE_HINT}`,
     forbidden: `the database user lacks a permission (${code}). Nothing was changed. ${grantHintFor(cause)}`,
   }[kind];
-  const message = `${action}: ${problem}`;
+  const message = `${action}: ${storageProblemOf(error, code) ?? problem}`;
   if (kind === 'unreachable') return new ConnectionFailed(message, { cause });
   if (kind === 'unknown') return new OutcomeUnknown(message, { cause });
   if (kind === 'schema') return new SchemaOutdatedException(message, { cause });
@@ -84,6 +85,16 @@ export function translateError(error: unknown, action: string): unknown {
     isForbidden: kind === 'forbidden',
     isBlocked: error instanceof Blocked,
   });
+}
+
+function storageProblemOf({ kind, cause }: StatementFailed, code: string): string | undefined {
+  const fault = storageFaultOf(cause);
+  if (fault === undefined) return undefined;
+  const outcome =
+    kind === 'unknown'
+      ? 'The change may have been applied, so repeating a push can create a duplicate.'
+      : 'Nothing was changed.';
+  return `the database rejected the statement (${code}), because ${fault.reason}. ${outcome} To fix it, ${fault.mend}. A worker retries automatically.`;
 }
 
 function grantHintFor(cause: unknown): string {

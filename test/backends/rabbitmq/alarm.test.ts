@@ -35,6 +35,9 @@ describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on
       expect(outcome).toHaveProperty('error', expect.any(PublishNotConfirmedException));
     }
     await waitFor('the warning', () => warnings.length > 0);
+    expect(await backend.store([newJob({ queue: 'q' })])).toMatchObject([
+      { error: { message: expect.stringContaining('memory') } },
+    ]);
     // The copy cannot be published, so the original is redelivered.
     const released = await settleOne(backend, {
       operation: 'release',

@@ -3,6 +3,7 @@ import type { ProbeResult } from '../../../contract/index.js';
 import { isReadOnly, isRowSecurity } from '../dialects/driver-errors.js';
 import { AcquireFailed } from '../executor/sql-executor.js';
 import { failedAs, StatementFailed } from '../server-errors.js';
+import { storageFaultOf } from '../storage-errors.js';
 
 /** The codes of PostgreSQL and the error numbers of MySQL. */
 const TOO_MANY_CONNECTIONS: readonly unknown[] = ['53300', 1040, 1203, 1226];
@@ -23,6 +24,11 @@ export function resultOfFailure(error: unknown, requests: string, only?: 'test-r
   if (!(error instanceof StatementFailed)) throw error;
   const { kind, cause } = error;
   if (hasCode(cause, TIMEOUTS)) return { status: 'timeout' };
+  const fault = storageFaultOf(cause);
+  if (fault) {
+    const message = `rejects ${requests} (${String(Object(cause).code)}), because ${fault.reason}`;
+    return { status: 'rejecting', message, mend: fault.mend };
+  }
   if (kind === 'unknown' || kind === 'unreachable') throw error;
   const { errno, code = errno, message: text } = Object(cause);
   if (code === undefined) throw cause;
@@ -39,11 +45,6 @@ export function resultOfFailure(error: unknown, requests: string, only?: 'test-r
     mend,
   });
   if (isReadOnly(cause)) return rejecting(MAKE_WRITABLE, 'is read-only, and ');
-  if (reason.includes('readonly database'))
-    return rejecting(
-      'check the permissions of the file and its folder, and how they are mounted',
-      'is read-only, and ',
-    );
   if (kind === 'forbidden') return rejecting('grant the permissions that docs/backends/sql.md lists');
   if (kind === 'schema')
     return rejecting('restore the table, or run `npx kinetis-queue migrate` if it never existed');

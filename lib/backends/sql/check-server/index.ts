@@ -16,6 +16,7 @@ import {
 import { failedAs } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
+import { storageFaultOf } from '../storage-errors.js';
 import { MAKE_WRITABLE, rejectsRow, resultOfFailure } from './failures.js';
 import type { Inspector, Lock, OnSession } from './inspector.js';
 import { MysqlInspector } from './mysql.js';
@@ -82,7 +83,7 @@ export async function checkSql(
 function inspectorFor(onSession: OnSession, dialect: SqlDialect): Inspector {
   if (dialect instanceof PostgresqlDialect) return new PostgresqlInspector(onSession, dialect);
   if (dialect instanceof MysqlDialect) return new MysqlInspector(onSession, dialect);
-  return new SqliteInspector(onSession);
+  return new SqliteInspector(onSession, dialect);
 }
 
 class ServerCheck {
@@ -107,7 +108,7 @@ class ServerCheck {
     const { inspector } = this;
     const read = await this.#tryAll([...this.#tables].map((table) => ['select', table]));
     if (read.status === 'rejecting' || hasFailed(read)) return { read };
-    const write = await this.#withSilentFault(await this.#tryWrites());
+    const write = await this.#withSilentFault(await this.#withFullDisk(await this.#tryWrites()));
     // An error of a catalog says nothing about pushes.
     const transactions = await inspector
       .transactions?.()
@@ -127,6 +128,17 @@ class ServerCheck {
     if (!mayBeAdministrator || !(await this.inspector.isReadOnlyForOthers?.())) return result;
     const message = 'is read-only (read_only = ON), so only administrators such as this account can write';
     return { status: 'rejecting', message, mend: MAKE_WRITABLE };
+  }
+
+  /** Any other error, such as that of a constraint, says nothing about the disk. */
+  async #withFullDisk(write: ProbeResult): Promise<ProbeResult> {
+    if (hasFailed(write)) return write;
+    try {
+      await this.inspector.useDisk();
+    } catch (error) {
+      if (storageFaultOf(Object(error).cause)) return resultOfFailure(error, 'writes');
+    }
+    return write;
   }
 
   /** A sequence or a policy also explains a rejected test row. An error of a catalog says nothing about pushes. */
@@ -219,7 +231,7 @@ class ServerCheck {
   }
 }
 
-/** Only a real row meets a trigger, a constraint or a full disk. */
+/** Only a real row meets a trigger or a constraint. */
 function addsRow(permission: Permission): permission is readonly ['insert', 'jobs' | 'state_records'] {
   const [action, table] = permission;
   return action === 'insert' && (table === 'jobs' || table === 'state_records');

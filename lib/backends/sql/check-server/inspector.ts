@@ -13,6 +13,9 @@ export const HELD_SECONDS = 5;
 /** Over a slow network, a worker's own fetch from a queue with groups can take this long. */
 export const FETCH_SECONDS = 20;
 
+/** The bytes that `useDisk()` writes. */
+export const DISK_TEST_BYTES = 256 * 1_024;
+
 export const MAY_BE_HANDLER =
   "a handler that has called complete() locks its job's row until it commits, so check whose transaction this is";
 
@@ -27,6 +30,11 @@ export type OnSession = <T>(work: (session: SqlSession) => Promise<T>) => Promis
 export interface Inspector {
   /** Times a statement and rolls it back. It waits only briefly for a lock. */
   attempt(sql: string): Promise<ProbeResult>;
+  /**
+   * Writes more than fits into the pages that the tables have, and keeps none of it. A small test row passes on a full disk
+   * while real jobs fail.
+   */
+  useDisk(): Promise<unknown>;
   /** Says who holds the lock that a statement on this table has met. */
   holderOf(table: Table): Promise<Lock>;
   /** Finds what keeps jobs from being stored or seen without failing the probe's statements. `needed` are among the `tables`. */

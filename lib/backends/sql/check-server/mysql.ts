@@ -4,10 +4,11 @@ import type { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { all, first, isTrue, type Statement, type Values } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
-import type { Table } from '../permissions.js';
+import { insertOfJobWith, type Table } from '../permissions.js';
 import { failedAs } from '../server-errors.js';
 import {
   describeConnection,
+  DISK_TEST_BYTES,
   FETCH_SECONDS,
   type FoundLock,
   HELD_SECONDS,
@@ -46,6 +47,25 @@ export class MysqlInspector implements Inspector {
 
   attempt(sql: string): Promise<ProbeResult> {
     return this.onSession((session) => timeAndRollBack(session, sql));
+  }
+
+  /** InnoDB frees the pages at the rollback. */
+  useDisk(): Promise<unknown> {
+    return this.attempt(insertOfJobWith(this.dialect, `rpad('{}', ${DISK_TEST_BYTES}, ' ')`));
+  }
+
+  /** The probe commits nothing, so only other connections show this. */
+  async findSilentFault(): Promise<ProbeResult | undefined> {
+    const stuck = await this.#ifVisible(this.dialect.sql.stuckCommit, { seconds: HELD_SECONDS });
+    if (!stuck) return undefined;
+    const reason = isTrue(stuck['needs_space'])
+      ? ', because its disk is full'
+      : ', as it does while its disk is full';
+    return {
+      status: 'rejecting',
+      message: `keeps commits waiting${reason}. One of them is in ${describeConnection(stuck)}`,
+      mend: "free space on the disks of its data and its binary log, and read the server's log",
+    };
   }
 
   async holderOf(table: Table): Promise<Lock> {

@@ -9,6 +9,7 @@ import { checkRowSecurity, summaryOf } from '../row-security.js';
 import { checkSequences, describeBehind, tablesBehind } from '../sequences.js';
 import {
   describeConnection,
+  DISK_TEST_BYTES,
   FETCH_SECONDS,
   type FoundLock,
   HELD_SECONDS,
@@ -50,6 +51,17 @@ export class PostgresqlInspector implements Inspector {
         throw error;
       }
     });
+  }
+
+  /** A large row would stay until the next vacuum. So this makes a query spill into a temporary file, next to the jobs. */
+  useDisk(): Promise<unknown> {
+    const tablespace = `select spcname from pg_class join pg_tablespace on pg_tablespace.oid = reltablespace
+      where pg_class.oid = to_regclass('${tableName(this.dialect, 'jobs')}') and has_tablespace_privilege(reltablespace, 'create')`;
+    return this.onSession((session) =>
+      session.run(`${TIMEOUTS}; set local work_mem = '64kB';
+        select set_config('temp_tablespaces', coalesce((${tablespace}), ''), true);
+        select count(*) from unnest(array_fill(repeat(' ', 1024), array[${DISK_TEST_BYTES / 1_024}]))`),
+    );
   }
 
   async holderOf(table: Table): Promise<Lock> {

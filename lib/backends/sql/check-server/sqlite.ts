@@ -1,11 +1,23 @@
 import type { ProbeResult } from '../../../contract/index.js';
+import type { SqlDialect } from '../dialects/sql-dialect.js';
 import type { SqlSession } from '../executor/sql-executor.js';
+import { insertOfJobWith } from '../permissions.js';
 import { failedAs } from '../server-errors.js';
 import { retryWhileLocked } from '../waits.js';
-import { type Inspector, type Lock, LOCK_WAIT_MS, type OnSession, timeAndRollBack } from './inspector.js';
+import {
+  DISK_TEST_BYTES,
+  type Inspector,
+  type Lock,
+  LOCK_WAIT_MS,
+  type OnSession,
+  timeAndRollBack,
+} from './inspector.js';
 
 export class SqliteInspector implements Inspector {
-  constructor(private readonly onSession: OnSession) {}
+  constructor(
+    private readonly onSession: OnSession,
+    private readonly dialect: SqlDialect,
+  ) {}
 
   async attempt(sql: string): Promise<ProbeResult> {
     const versions = new Set<unknown>();
@@ -22,6 +34,14 @@ export class SqliteInspector implements Inspector {
     }
   }
 
+  /** SQLite writes to the disk before a commit only what does not fit into its cache. */
+  useDisk(): Promise<unknown> {
+    const insert = insertOfJobWith(this.dialect, `printf('{}%${DISK_TEST_BYTES}s', '')`);
+    const attempt = (session: SqlSession) =>
+      withPragma(session, 'cache_size', 1, () => timeAndRollBack(session, insert));
+    return retryWhileLocked(() => this.#withoutWaiting(attempt), LOCK_WAIT_MS);
+  }
+
   async holderOf(): Promise<Lock> {
     return {
       message: 'SQLite locks the whole file, and does not report which process holds the lock',
@@ -31,14 +51,21 @@ export class SqliteInspector implements Inspector {
 
   /** SQLite would block the event loop while it waits for a lock. */
   #withoutWaiting<T>(work: (session: SqlSession) => Promise<T>): Promise<T> {
-    return this.onSession(async (session) => {
-      const [before] = await session.all('pragma busy_timeout');
-      await session.all('pragma busy_timeout = 0');
-      try {
-        return await work(session);
-      } finally {
-        await session.all(`pragma busy_timeout = ${Number(before?.['timeout'])}`);
-      }
-    });
+    return this.onSession((session) => withPragma(session, 'busy_timeout', 0, () => work(session)));
+  }
+}
+
+async function withPragma<T>(
+  session: SqlSession,
+  name: string,
+  value: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  const [before = {}] = await session.all(`pragma ${name}`);
+  await session.run(`pragma ${name} = ${value}`);
+  try {
+    return await work();
+  } finally {
+    await session.run(`pragma ${name} = ${Number(Object.values(before)[0])}`);
   }
 }

@@ -86,6 +86,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/no encryption|SSL off|insecure transport/i, 'If the server needs TLS, add sslmode=require to the URL.'],
   [/28P01|28000|ACCESS_DENIED|password/, 'Check the user and the password, which a URL must percent-encode.'],
   [/3D000|ER_BAD_DB/, 'Create the database, or correct its name.'],
+  [/SQLITE_(FULL|IOERR)|53100|No space left/, 'Check whether its disk is full, or has reached a quota.'],
   [/SQLITE/, 'Check the path and the permissions of the file.'],
   [/ECONN|ENOTFOUND|EAI_|ETIMEDOUT|UNREACH|ENOENT/, 'Check the host and the port, and that the server runs.'],
 ];

@@ -55,8 +55,8 @@ function prepare(handle: SqliteHandle, sql: string): PreparedStatement {
     statement = handle.prepare(sql);
     // The application may have asked its handle for bigint. The queue's numbers are all safe.
     statement.safeIntegers?.(false);
-    // SQLite runs this pragma while it is prepared.
-    if (!sql.startsWith('pragma busy_timeout =')) statements.set(sql, statement);
+    // SQLite runs these pragmas while they are prepared.
+    if (!/^pragma (busy_timeout =|cache_size)/.test(sql)) statements.set(sql, statement);
   }
   return statement;
 }

@@ -72,6 +72,17 @@ where
 order by trx_started
 limit 1;
 
+-- name: stuckCommit
+-- Returns a connection that waits for disk space, or else the longest commit. While the binary log cannot be written, the server
+-- keeps every commit waiting, without an error. Other users' connections are hidden without the PROCESS privilege.
+select id as pid, state like '%space' as needs_space
+from information_schema.processlist
+where
+  state in ('Waiting for someone to free space', 'Waiting for disk space')
+  or (state in ('Commit', 'waiting for handler commit', 'Writing to binlog') and time >= :seconds)
+order by needs_space desc, time desc
+limit 1;
+
 -- name: rowLockHolder
 -- Returns the oldest transaction for whose rows in the tables another one waits. The view has a collation of its own.
 select
