@@ -91,7 +91,8 @@ function findingOf(topic: Table, prefix: string, rows: readonly SqlRow[]): RowSe
   const policies = rows.filter(({ name }) => name !== null);
   const subject = `row-level security on ${prefix}${topic}`;
   const listed = policies.map(({ name }) => `the policy "${String(name)}"`).join(', ') || 'no policy';
-  const user = `the user "${String(table['user_name'])}"`;
+  // The server check, which reports the other tables, names no user.
+  const user = topic === 'inbox' ? `the user "${String(table['user_name'])}"` : 'this account';
   const granted = (command: Command): boolean => isTrue(table[`may_${command}`]);
   // A user who may not delete is not a worker, and only counts the rows of the inbox.
   const commands =

@@ -139,11 +139,7 @@ async function measure(session: SqlSession, dialect: PostgresqlDialect, facts: S
 
 function nextOf({ name, may_read, may_use }: SqlRow): string {
   if (isTrue(may_read)) return `(select last_value + is_called::integer from ${String(name)})`;
-  return isTrue(may_use) ? nextValueOf(name) : 'null';
-}
-
-function nextValueOf(sequence: unknown): string {
-  return `nextval(${literalOf(sequence)})`;
+  return isTrue(may_use) ? `nextval(${literalOf(name)})` : 'null';
 }
 
 function literalOf(name: unknown): string {
@@ -173,37 +169,51 @@ async function positionOfTestRow(
 
 /** Does what this user may, and returns whether the sequence is now ahead. */
 async function repair(session: SqlSession, dialect: PostgresqlDialect, found: Measured): Promise<boolean> {
-  const { facts, last } = found;
-  const mayAdvance = isTrue(facts['may_advance']);
+  const { table, facts, last } = found;
+  const sequence = literalOf(facts['name']);
   const advance =
-    `select setval(${literalOf(facts['name'])}, ${last} + ${GAP}) ` +
-    `where ${nextValueOf(facts['name'])} < ${last} + ${GAP / 2}`;
-  const move = isTrue(facts['may_move']) ? movingStatement(dialect, found) : null;
-  const statements = [...(mayAdvance ? [advance] : []), ...(move === null ? [] : [move])];
-  if (statements.length === 0) return false;
-  try {
-    await session.run([lock(''), ...statements].join('; '));
-  } catch (error) {
-    // A trigger or a policy has rejected the move, or another process has just made it. A rollback does not undo `setval()`.
-    if (!['invalid', 'forbidden'].includes(dialect.classify(error))) throw error;
-  }
-  return mayAdvance;
+    isTrue(facts['may_advance']) &&
+    `select setval(${sequence}, ${last + BigInt(GAP)}) where nextval(${sequence}) < ${last + BigInt(GAP / 2)}`;
+  // Pushes have gone on taking low values since `next` was read. Without an advance, the next check gets to their rows.
+  const before = advance ? found.next + BigInt(GAP / 10) : found.next;
+  const move = isTrue(facts['may_move']) && movingStatement(dialect, found, before < last ? before : last);
+  const send = async (...statements: (string | false)[]): Promise<void> => {
+    try {
+      await session.run([lock(''), ...statements.filter(Boolean)].join('; '));
+    } catch (error) {
+      // A trigger or a policy has rejected the move, or another process has just made it. A rollback does not undo `setval()`.
+      if (!['invalid', 'forbidden'].includes(dialect.classify(error))) throw error;
+    }
+  };
+  if (advance && move) {
+    // A push may take a low value just before `setval()`, and commit after the move. Its job would then run first. So the move
+    // waits for the open inserts, but not for a long transaction, because all other writes wait behind it.
+    const awaitInserts = `set local lock_timeout = 250; lock table ${tableName(dialect, table)} in share row exclusive mode`;
+    await send(advance, awaitInserts, move).catch((error: unknown) =>
+      dialect.classify(error) === 'locked' ? send(advance, move) : Promise.reject(error),
+    );
+  } else if (advance || move) await send(advance, move);
+  return advance !== false;
 }
 
 /**
  * A process that cannot see the sequence, or another program, may have added rows since the move. They are newer than the
- * last row, but come before it. This moves them behind it, in their order.
+ * last row, but come before it. This moves those below the position `before` behind it, in their order.
  */
-function movingStatement(dialect: PostgresqlDialect, { table, last, next }: Measured): string | null {
+function movingStatement(
+  dialect: PostgresqlDialect,
+  { table, last }: Measured,
+  before: bigint,
+): string | false {
   const { column, storedAt, isMovable } = NUMBERED[table];
-  if (storedAt === null) return null;
+  if (storedAt === null) return false;
   const name = tableName(dialect, table);
   // A job that is being completed has a negative time.
   const lastStoredAt = `select ${storedAt} from ${name} where ${column} <= ${last} and ${storedAt} > 0 order by ${column} desc limit 1`;
   return `with moved as (
       delete from ${name} as overtaking
       where ${column} = any (array(
-        select ${column} from ${name} where ${column} < ${next} and ${isMovable} and ${storedAt} > (${lastStoredAt})
+        select ${column} from ${name} where ${column} < ${before} and ${isMovable} and ${storedAt} > (${lastStoredAt})
         for update skip locked
       ))
       returning overtaking as old, ${column} as position

@@ -5,7 +5,7 @@ import {
   ServerRefused,
   UnserializableJobException,
 } from '../../contract/index.js';
-import { isReadOnly, isRowSecurity, type SqlFailure } from './dialects/driver-errors.js';
+import { isDuplicateKey, isReadOnly, isRowSecurity, type SqlFailure } from './dialects/driver-errors.js';
 import { AcquireFailed } from './executor/sql-executor.js';
 import { missingGrantOf, tableNamedIn } from './missing-grant.js';
 import { storageFaultOf } from './storage-errors.js';
@@ -35,6 +35,8 @@ export function failedAs(error: unknown, ...kinds: SqlFailure[]): error is State
 
 /** Whether a batch was not applied, and a single request in it may be the reason. */
 export function mayBeCausedByOneRequest(error: unknown): boolean {
+  // A row has collided with an older one, and the sequence could not be advanced.
+  if (error instanceof ServerRefused) return isDuplicateKey(error.cause);
   return error instanceof UnserializableJobException || failedAs(error, 'invalid');
 }
 

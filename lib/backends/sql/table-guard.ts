@@ -12,6 +12,7 @@ import {
   type Sequences,
   tablesBehind,
 } from './sequences.js';
+import { withoutValues } from './server-errors.js';
 
 type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
 
@@ -153,7 +154,7 @@ export class TableGuard {
     if (collided === undefined) throw error;
     const found = advanced.includes(collided) ? null : await check();
     if (!found?.sequences.some(({ table, state }) => table === collided && state === 'ahead'))
-      throw new ServerRefused(notAdvanced(dialect, [collided]));
+      throw new ServerRefused(notAdvanced(dialect, [collided]), { cause: withoutValues(error) });
     return repeat().catch((again: unknown) =>
       this.#afterFailure(again, dialect, check, repeat, [...advanced, collided]),
     );

@@ -297,20 +297,33 @@ describe.runIf(isTested('postgres'))('on PostgreSQL', () => {
     expect(await concernsOf(backend)).toMatchObject([{ cause: 'rejecting' }]);
   });
 
-  it('only warns of row-level security and of a limit that the pool has reached', RELEASE, async () => {
-    const { connectionOf } = await granted(driver);
-    const connection = connectionOf('worker');
-    const backend = await openBackend({ connection, poolSize: 1 });
-    const warned = (code) => [{ level: 'warning', message: expect.stringContaining(code) }];
-    await administer(driver, 'alter table kinetis_queue_jobs enable row level security', connection.database);
-    expect(await concernsOf(backend)).toMatchObject(warned('42501'));
-    await administer(driver, `alter role ${connection.user} connection limit 1`);
-    expect(await concernsOf(backend)).toMatchObject(warned('53300'));
-    expect((await concernsOf(await openBackend({ connection })))[0]).toMatchObject({
-      level: 'problem',
-      cause: 'rejecting',
-    });
-  });
+  it(
+    'only warns of a policy that rejects its test row, and of a limit that the pool has reached',
+    RELEASE,
+    async () => {
+      const { connectionOf } = await granted(driver);
+      const connection = connectionOf('worker');
+      const backend = await openBackend({ connection, poolSize: 1 });
+      const warned = (code) => [{ level: 'warning', message: expect.stringContaining(code) }];
+      await administer(
+        driver,
+        'alter table kinetis_queue_jobs enable row level security',
+        connection.database,
+      );
+      await administer(
+        driver,
+        "create policy real_jobs on kinetis_queue_jobs using (true) with check (queue = 'mail')",
+        connection.database,
+      );
+      expect(await concernsOf(backend)).toMatchObject(warned('real_jobs'));
+      await administer(driver, `alter role ${connection.user} connection limit 1`);
+      expect(await concernsOf(backend)).toMatchObject(warned('53300'));
+      expect((await concernsOf(await openBackend({ connection })))[0]).toMatchObject({
+        level: 'problem',
+        cause: 'rejecting',
+      });
+    },
+  );
 
   it('names the reader for which a migration waits, through PgBouncer', RELEASE, async () => {
     const connection = await newQueueDatabase(driver);

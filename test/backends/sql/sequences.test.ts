@@ -137,6 +137,22 @@ describe.runIf(isTested('postgres'))('a sequence that is behind its table', () =
       );
   });
 
+  it('is advanced while a transaction that has added a job stays open', async () => {
+    const connection = await newQueueDatabase(driver());
+    const orm = await openServerOrm(driver(), connection.database);
+    const backend = await openBackend({ connection });
+    await backend.store(jobsOf('a', 'b', 'c', 'd'));
+    await orm.em.fork().transactional(async (transaction) => {
+      await backend.store(jobsOf('e'), { transaction });
+      await execute(
+        connection,
+        "select setval(pg_get_serial_sequence('kinetis_queue_jobs', 'seq'), 1, false)",
+      );
+      expect(statuses(await backend.store(jobsOf('f')))).toEqual(['applied']);
+    });
+    expect(await drain(backend)).toEqual(['a', 'b', 'c', 'd', 'e', 'f']);
+  });
+
   it('is a problem of the server check, which changes nothing, until a migration', async () => {
     const connection = await newQueueDatabase(driver());
     await migrateSqlQueue(connection, { schema: 'kinetis_queue', inbox: true });
@@ -189,6 +205,21 @@ describe.runIf(isTested('postgres'))('a sequence that is behind its table', () =
       await expect(worker.reserve(['mail'], 1)).rejects.toMatchObject({ code: 'QUEUE_SERVER_REFUSED' });
       await migrateSqlQueue(connectionOf('migrator'));
       expect(await drain(worker)).toEqual(['a']);
+    });
+
+    it('still acks the jobs that end together with one whose failure collides', async () => {
+      const { connectionOf, backendOf } = await granted(driver());
+      const worker = await backendOf('worker');
+      await restart(connectionOf('migrator'), 'failed_jobs', 1_000);
+      for (let n = 0; n < 10; n++) await failOne(worker);
+      await worker.store(jobsOf('fails', 'succeeds'));
+      const [failing, succeeding] = await worker.reserve(['mail'], 2);
+      await restart(connectionOf('migrator'), 'failed_jobs', 1_000);
+      const outcomes = await worker.settle([
+        { operation: 'fail', receipt: failing.receipt, failure: FAILURE },
+        { operation: 'ack', receipt: succeeding.receipt, followUps: [] },
+      ]);
+      expect(statuses(outcomes)).toEqual(['refused', 'applied']);
     });
 
     it('keeps the order of the jobs from a producer that cannot see positions', async () => {

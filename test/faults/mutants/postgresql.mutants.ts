@@ -161,4 +161,20 @@ export const postgresqlMutants: SourceMutants = {
     ],
     caughtBy: caughtBy('unique: a duplicate of a waiting job is refused with null'),
   },
+  'postgresql pushes before it has checked the sequences': {
+    patches: [{ file: 'lib/backends/sql/store-batches.ts', find: "purpose: 'push',", replace: '' }],
+    caughtBy: {
+      file: 'test/backends/sql/sequences.test.ts',
+      tests: ['is advanced by a process whose connections move to the copy'],
+      backend: 'postgres',
+    },
+  },
+  'postgresql polls without watching the policies': {
+    patches: [inSqlPart('pollFacts', 'where row_security_active(relation)', 'where false')],
+    caughtBy: {
+      file: 'test/backends/sql/row-security.test.ts',
+      tests: ['gives only a warning if a policy hides some jobs'],
+      backend: 'postgres',
+    },
+  },
 };
