@@ -34,6 +34,7 @@ export function storageFaultOf(error: unknown): StorageFault | undefined {
   const { code, errno, errcode, message } = Object(error);
   if (FULL_CODES.includes(code) || FULL_CODES.includes(errno) || FULL_TEXT.test(message)) return FULL;
   // node:sqlite has the number of a result code instead of its name.
-  if (/^SQLITE_IOERR/.test(code) || (errcode & 0xff) === 10 || code === '58030') return UNWRITABLE;
+  if (String(code).startsWith('SQLITE_IOERR') || (errcode & 0xff) === 10 || code === '58030')
+    return UNWRITABLE;
   return /readonly database/.test(message) ? READ_ONLY_FILE : undefined;
 }
