@@ -28,6 +28,7 @@ import type { FetchContext } from './fetch/source.js';
 import { WaitingArea } from './fetch/waiting-area.js';
 import type { WorkerStatus } from './health-server.js';
 import { runPeriodicTask } from './hooks/periodic-task.js';
+import { ReadOnlyServers } from './hooks/read-only-servers.js';
 import { workerFeatures } from './hooks/worker-features.js';
 import { IsolatedJobs } from './isolation/isolated-jobs.js';
 import type {
@@ -62,6 +63,7 @@ export class QueueWorker {
   readonly #skimming: Skimming;
   readonly #chunks: Chunks;
   readonly #alone: RunAlone;
+  readonly #readOnly: ReadOnlyServers;
   readonly #log: WorkerLog;
   readonly #slots: Slots;
   readonly #watchdog: Watchdog;
@@ -125,7 +127,8 @@ export class QueueWorker {
       running: () => this.#slots.all(),
     };
     const parts = { alone: this.#alone, chunks: this.#chunks, slots: this.#slots, redeliveries, unstarted };
-    const features = workerFeatures(dependencies, worker, parts);
+    this.#readOnly = new ReadOnlyServers(connection, worker, () => Boolean(this.#fetchLoop?.outage));
+    const features = [...workerFeatures(dependencies, worker, parts), this.#readOnly];
     this.#context = {
       ...dependencies,
       ...shared,
@@ -149,7 +152,7 @@ export class QueueWorker {
     return {
       sinceLastTurnMs: loop?.sinceLastIterationMs ?? 0,
       pollTimeoutSeconds: this.#options.pollTimeoutSeconds,
-      reached: loop?.isReachable ?? false,
+      reached: loop?.isReachable === true && this.#readOnly.outage === undefined,
       stopping: this.stopping,
       running: this.#slots.size,
       jobs: this.#slots.jobs(),
@@ -163,7 +166,7 @@ export class QueueWorker {
 
   /** @internal Why the worker cannot fetch jobs, while it waits for its server. */
   get outage(): Error | undefined {
-    return this.#fetchLoop?.outage;
+    return this.#fetchLoop?.outage ?? this.#readOnly.outage;
   }
 
   /** @internal The jobs that have a slot. */

@@ -7,8 +7,10 @@ import { NO_SENTINEL_PASSWORD } from './credentials.js';
 import { FailFast } from './fail-fast.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
+import { ReplicaWatch } from './replica-watch.js';
 import {
   DatabaseNotSelected,
+  isFromReplica,
   isReply,
   isSelectRejected,
   isTimeout,
@@ -19,8 +21,11 @@ import { type IoRedis, Sockets } from './sockets.js';
 
 export type Argument = string | Buffer | number;
 
-/** Only a `call` may fail fast. Giving up on a reserve or a settlement would leave its jobs stalled. */
-export type Purpose = 'call' | 'reserve' | 'settlement';
+/**
+ * Only a `call` or a `write` may fail fast. Giving up on a reserve or a settlement would leave its jobs stalled. A replica may
+ * answer a `call`, and rejects the others.
+ */
+export type Purpose = 'call' | 'write' | 'reserve' | 'settlement';
 
 /** Replaces an abandoned command, so that the replies still match their commands. */
 const PING = '*1\r\n$4\r\nPING\r\n';
@@ -53,6 +58,10 @@ interface CommandState {
 export class RedisConnection {
   /** Called when later commands may reach another server, or one that has restarted. */
   onServerChange = (): unknown => undefined;
+  readonly replicaWatch = new ReplicaWatch({
+    readInfo: () => this.#sendLater(this.#freezes.checking, 'info', ['replication'], 'call'),
+    reconnect: () => this.#retireClient(),
+  });
   readonly #settings: RedisSettings;
   readonly #onFailure: ((error: unknown) => void) | undefined;
 
@@ -74,13 +83,31 @@ export class RedisConnection {
     this.#sockets = new Sockets(settings.commandTimeoutMs, settings.impatience.connectTimeoutMs);
   }
 
-  /** Strings in the reply are buffers. After a freeze, every command but a settlement waits for a check of the sockets. */
+  /** Strings in the reply are buffers. Every command but a settlement waits for the checks that are due. */
   send(name: string, args: readonly Argument[], purpose: Purpose = 'call'): Promise<unknown> {
-    const checking = purpose === 'settlement' ? undefined : this.#freezes.afterFreeze(this.#checkSockets);
+    const checking = purpose === 'settlement' ? undefined : this.#checksBefore(purpose);
     // No command may overtake one that waits.
     if (checking !== undefined || this.#opened === undefined || this.#deferred > 0 || this.#isClosed)
       return this.#sendLater(checking, name, args, purpose);
     return this.#inFlight.track(this.#dispatch(this.#opened, name, args, purpose));
+  }
+
+  /** The sockets are checked after a freeze, and the server before a call that a former primary would answer. A cluster redirects that call. */
+  #checksBefore(purpose: Purpose): Promise<unknown> | undefined {
+    const ofSockets = this.#freezes.afterFreeze(this.#checkSockets);
+    const { replicaWatch } = this;
+    const client = this.#opened?.client;
+    const isDue = purpose === 'call' && client?.status === 'ready' && !client.isCluster && replicaWatch.isDue;
+    const ofServer = isDue ? replicaWatch.check() : replicaWatch.checking;
+    return ofSockets && ofServer ? Promise.all([ofSockets, ofServer]) : (ofServer ?? ofSockets);
+  }
+
+  /** The commands in flight still get their replies. */
+  #retireClient(): void {
+    const client = this.#opened?.client;
+    if (client === undefined || this.#isClosed) return;
+    this.#opening = this.#opened = this.#client = undefined;
+    void this.#inFlight.ended().then(() => client.disconnect());
   }
 
   async #sendLater(
@@ -119,7 +146,8 @@ export class RedisConnection {
   async close(): Promise<void> {
     this.#freezes.close();
     // The commands that wait for a check count as in flight.
-    if (this.#freezes.checking !== undefined) await this.#freezes.checking;
+    const checks = [this.#freezes.checking, this.replicaWatch.checking].filter((each) => each !== undefined);
+    if (checks.length > 0) await Promise.allSettled(checks);
     this.#isClosed = true;
     await this.#opening?.catch(() => undefined);
     await this.#inFlight.ended();
@@ -194,6 +222,7 @@ export class RedisConnection {
       if (isOnOtherDatabase) return;
       this.#lastError = undefined;
       timedOut = false;
+      this.replicaWatch.connected();
       release('send');
     });
     // Some timers of ioredis and Node also fire after a blocked event loop. Commands then wait for the next attempt.
@@ -214,7 +243,7 @@ export class RedisConnection {
 
   #dispatch(opened: Opened, name: string, args: readonly Argument[], purpose: Purpose): Promise<unknown> {
     const { ioredis, client, waiting } = opened;
-    const failFast = purpose === 'call' ? opened.failFast : undefined;
+    const failFast = purpose === 'call' || purpose === 'write' ? opened.failFast : undefined;
     const outage = failFast?.outage();
     if (outage !== undefined) return Promise.reject(new NoResponse(false, this.#lastError ?? outage));
     const { commandTimeoutMs } = this.#settings;
@@ -233,6 +262,7 @@ export class RedisConnection {
         end();
         const error = state.errorReply ?? new NoResponse(state.isSent, cause);
         reject(error);
+        if (isFromReplica(error)) this.replicaWatch.observe(true);
         this.#onFailure?.(error);
       };
       const expire = (error: Error): void => {
@@ -246,6 +276,7 @@ export class RedisConnection {
       command.promise.then(
         (reply: unknown) => {
           end();
+          if (purpose !== 'call') this.replicaWatch.observe(false);
           // Otherwise ioredis writes commands without toWritable(), and a sent push would be reported as not sent. No push
           // gets that far, because the command that registers its queue fails here first.
           if (state.isSent) resolve(detach(command, reply));

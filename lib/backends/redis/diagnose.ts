@@ -1,7 +1,8 @@
 import { certificateFindings, clockFinding, ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import type { RedisConnection } from './connection.js';
-import { infoField, readEvictionPolicy } from './eviction.js';
+import { readEvictionPolicy } from './eviction.js';
+import { infoField } from './info.js';
 import { ANY_QUEUE, type Keyspace, notificationChannel, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, replyCodeOf } from './server-errors.js';

@@ -4,17 +4,13 @@ import type { Cluster } from 'ioredis';
 import { endsWithin, within } from '../../internal/deadline.js';
 import { RedisConnection } from './connection.js';
 import type { RedisSettings } from './redis.options.js';
+import { infoField } from './info.js';
 import { isReply, NoResponse, replyCodeOf, translateError } from './server-errors.js';
 
 /** How long a boot waits for a silent server, and a push for a silent node of a cluster that its job may not need. */
 const PATIENCE_MS = 2_000;
 /** After this time, a policy that evicts is read again, so that correcting it needs no restart. */
 const RECHECK_MS = 5_000;
-
-/** Returns an empty string if the reply to `INFO` lacks the field. */
-export function infoField(info: string, name: string): string {
-  return new RegExp(`^${name}:(.*)$`, 'm').exec(info)?.[1] ?? '';
-}
 
 /** Returns the policy by which the server, or any master of a cluster, evicts jobs. It is null if none shows one. */
 export async function readEvictionPolicy(connection: RedisConnection): Promise<string | null> {

@@ -104,7 +104,7 @@ export class Keyspace {
     const now = performance.now();
     const key = registryKey(this.prefix);
     try {
-      await this.connection.send('sadd', [key, ...due]);
+      await this.connection.send('sadd', [key, ...due], 'write');
     } catch (error) {
       if (replyCodeOf(error) !== 'OOM') throw error;
       // Its hash tag is the registry's name, which puts both keys in one cluster slot.

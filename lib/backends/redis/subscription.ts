@@ -47,6 +47,7 @@ export class Subscription {
 
   close(): void {
     this.#isClosed = true;
+    this.#connection.replicaWatch.subscriptions.delete(this);
     clearTimeout(this.#restartTimer);
     this.#subscriber?.disconnect();
   }
@@ -56,6 +57,7 @@ export class Subscription {
     const subscriber = await this.#connection.newSubscriber().catch(() => undefined);
     if (subscriber === undefined || this.#isClosed) return this.#restartSoon();
     this.#subscriber = subscriber;
+    this.#connection.replicaWatch.subscriptions.add(this);
     subscriber.on('error', () => undefined);
     subscriber.on('message', (_channel: string, message: string) => this.#options.onMessage(message));
     subscriber.on('ready', () => this.#subscribe(subscriber));

@@ -101,9 +101,10 @@ function openSqlite({ tables, failedJobs, synchronous }: SqlSettings, open: () =
 function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Connect): SqlDatabase {
   const { tables, failedJobs, prepareStatements, commandTimeoutMs, idlePollSeconds = 0 } = settings;
   const dialect = new (isPostgresql ? PostgresqlDialect : MysqlDialect)(tables, failedJobs);
-  const protocol = isPostgresql
-    ? pgProtocol(prepareStatements, commandTimeoutMs, () => dialect.tables)
-    : mysqlProtocol(commandTimeoutMs);
+  const protocol =
+    dialect instanceof MysqlDialect
+      ? mysqlProtocol(commandTimeoutMs, dialect.sql.writeAccess.sql)
+      : pgProtocol(prepareStatements, commandTimeoutMs, () => dialect.tables);
   let tlsFindings: readonly Finding[] = [];
   const logIn: Connect = async (owner) => {
     // An error event without a listener would end the process. The statement reports the error.

@@ -38,6 +38,20 @@ export const redisMutants: SourceMutants = {
       rules: ['late-settlement-applied'],
     },
   },
+  'redis lets a reader stay on a former primary': {
+    patches: [
+      {
+        file: 'lib/backends/redis/replica-watch.ts',
+        find: 'if (this.isReadOnly) this.connection.reconnect();',
+        replace: '',
+      },
+    ],
+    caughtBy: {
+      file: 'test/backends/read-only-server.test.ts',
+      tests: ['a reader keeps getting answers, and none is stale ten seconds after the name has moved'],
+      backend: 'redis',
+    },
+  },
   'redis removes due jobs without adding them': {
     patches: [
       script(

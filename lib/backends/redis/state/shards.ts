@@ -80,7 +80,8 @@ export class Shards {
     const keys = shards.flatMap((shard) => this.#keys[shard] ?? []);
     const joined = ([] as Argument[]).concat(...[...args.values()].flatMap((own) => [own.length, own]));
     try {
-      const result = await runScript<Reply[]>(this.#connection, STATE_SCRIPTS[name], keys, joined);
+      const purpose = name === 'findDue' ? 'write' : 'call';
+      const result = await runScript<Reply[]>(this.#connection, STATE_SCRIPTS[name], keys, joined, purpose);
       return shards.map((shard, at) => ({ shard, now: Number(result[0]), reply: result[at + 1] as Reply }));
     } catch (error) {
       if (args.size === 1 || !isReply(error) || !error.message.includes('CROSSSLOT'))

@@ -9,11 +9,11 @@ import { AcquireFailed, cannotConnect } from './sql-executor.js';
 /** A connection that was unused for this long is closed, in milliseconds. */
 const IDLE_MS = 30_000;
 
-/**
- * A connection is replaced at this age, in milliseconds. A worker with an empty queue only reads, so it gets no error from
- * a former primary and would otherwise poll that server forever.
- */
+/** A connection is replaced at this age, in milliseconds, in case its host name has moved to another server. */
 const LIFETIME_MS = 300_000;
+
+/** The same on a read-only server. It may be a former primary, whose host name is about to move and whose answers are stale. */
+const READ_ONLY_LIFETIME_MS = 5_000;
 
 export interface PooledConnection {
   /** The driver's connection. */
@@ -21,6 +21,9 @@ export interface PooledConnection {
   readonly server: ServerConnection;
   readonly openedAt: number;
   releasedAt: number;
+  /** When a result last showed whether the server is read-only, or else when the connection was opened. */
+  observedAt: number;
+  isReadOnly: boolean;
   /** How many freezes the process had had when this connection was opened or last pinged. */
   freezes: number;
 }
@@ -117,7 +120,7 @@ export class ConnectionPool {
 
   #takeIdle(): PooledConnection | undefined {
     for (let found = this.#idle.pop(); found !== undefined; found = this.#idle.pop()) {
-      if (found.server.isOpen && performance.now() - found.openedAt < LIFETIME_MS) {
+      if (isUsable(found)) {
         this.#inUse.add(found);
         return found;
       }
@@ -145,7 +148,16 @@ export class ConnectionPool {
     try {
       const raw = await within(Math.max(CONNECT_TIMEOUT_MS, this.#firstWaiter?.timeoutMs ?? 0), server.ready);
       this.#opening.delete(server);
-      this.release({ raw, server, openedAt: performance.now(), releasedAt: 0, freezes });
+      const openedAt = performance.now();
+      this.release({
+        raw,
+        server,
+        openedAt,
+        releasedAt: 0,
+        observedAt: openedAt,
+        isReadOnly: false,
+        freezes,
+      });
     } catch (error) {
       this.#opening.delete(server);
       void this.#closing.track(server.destroy());
@@ -165,6 +177,13 @@ export class ConnectionPool {
       if (releasedAt <= before) void this.#closing.track(server.end());
     this.#idle = this.#idle.filter(({ releasedAt }) => releasedAt > before);
   }
+}
+
+/** A connection that was not observed for a long time has been idle for most of it, and its server may have been replaced. */
+function isUsable({ server, openedAt, observedAt, isReadOnly }: PooledConnection): boolean {
+  const now = performance.now();
+  const lifetimeMs = isReadOnly ? READ_ONLY_LIFETIME_MS : LIFETIME_MS;
+  return server.isOpen && now - openedAt < lifetimeMs && now - observedAt < IDLE_MS;
 }
 
 function closed(): AcquireFailed {

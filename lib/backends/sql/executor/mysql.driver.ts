@@ -52,7 +52,7 @@ const SETTINGS = [
   `session innodb_lock_wait_timeout = ${LOCK_WAIT_SECONDS}`,
 ];
 
-export function mysqlProtocol(idleTimeoutMs: number): ServerProtocol {
+export function mysqlProtocol(idleTimeoutMs: number, readOnlyCheck: string): ServerProtocol {
   return {
     begin: 'begin',
     async setUp(raw) {
@@ -62,6 +62,7 @@ export function mysqlProtocol(idleTimeoutMs: number): ServerProtocol {
       const timeout = `/*M! , session idle_transaction_timeout = ${Math.ceil(idleTimeoutMs / 1_000)} */`;
       await run(`set ${SETTINGS.join(', ')} ${timeout}`);
     },
+    readOnlyCheck: () => readOnlyCheck,
     statements: mysqlStatements,
     endsConnection: endsMysqlConnection,
   };

@@ -1,21 +1,25 @@
 import { endsWithin, within } from '../../../internal/deadline.js';
 import { randomText } from '../../../internal/random.js';
 import { backoffMs } from '../../../internal/time.js';
+import { MAY_READ_DEFAULTS, readOnlyExpression } from './pg-read-only.js';
 import {
   type Connect,
   CONNECT_TIMEOUT_MS,
   type RawConnection,
   ServerConnection,
 } from './server-connection.js';
-import type { SqlExecutor } from './sql-executor.js';
+import type { SqlExecutor, SqlRow } from './sql-executor.js';
 
-const RECONNECT = { firstMs: 1_000, longestMs: 30_000 };
+/** A standby rejects LISTEN, so the longest delay also bounds the move to a new primary. */
+const RECONNECT = { firstMs: 1_000, longestMs: 15_000 };
 
 /** The time between two checks of the connection, and the longest wait for the response to one, in milliseconds. */
 const HEARTBEAT_MS = 10_000;
 
 /** How long a test notification is given to arrive on an idle connection, in milliseconds. */
 const TEST_NOTIFICATION_MS = 250;
+
+const READ_SESSION = `select pg_backend_pid() as pid, (${MAY_READ_DEFAULTS})::text as may_read_defaults`;
 
 interface ListenerOptions {
   readonly connect: Connect;
@@ -36,7 +40,12 @@ interface ListenerOptions {
 interface PgClient extends RawConnection {
   /** The process id that the server gave at the login. Without it, every connection is tested as if it were pooled. */
   readonly processID?: unknown;
-  query(text: string): Promise<{ readonly rows: readonly { readonly pid?: unknown }[] }>;
+  /** Several statements give a list. */
+  query(text: string): Promise<PgResult | PgResult[]>;
+}
+
+interface PgResult {
+  readonly rows: readonly SqlRow[];
 }
 
 /**
@@ -52,7 +61,9 @@ export function listenToPostgres(options: ListenerOptions): { close(): Promise<v
   /** Ends only when the connection is of no more use. */
   async function listen(connection: ServerConnection): Promise<void> {
     const client = (await within(CONNECT_TIMEOUT_MS, connection.ready)) as PgClient;
-    if (!(await getsNotifications(client, options))) {
+    const session = await query(client, READ_SESSION, options);
+    const isDirect = Number(session?.['pid']) === client.processID;
+    if (!isDirect && !(await getsNotifications(client, options))) {
       isStopped = true;
       return options.onUndeliverable();
     }
@@ -65,14 +76,22 @@ export function listenToPostgres(options: ListenerOptions): { close(): Promise<v
         `select pg_advisory_lock_shared(hashtextextended('${options.channel}', 0))`,
         options,
       );
-    const subscribe = (): Promise<unknown> => query(client, `listen "${options.channel}"`, options);
-    await subscribe();
+    const subscribe = `listen "${options.channel}"`;
+    await query(client, subscribe, options);
     if (!connection.isOpen) return;
     failures = 0;
     options.onWork(null);
-    // To listen again changes nothing, so it serves as the heartbeat.
+    // To listen again changes nothing, so it serves as the heartbeat. The application may have replaced pg's parser of booleans.
+    const isReadOnly = readOnlyExpression(isDirect && session?.['may_read_defaults'] === 'true');
+    const heartbeat = async (): Promise<void> => {
+      const row = await query(client, `${subscribe}; select (${isReadOnly})::text as is_read_only`, options);
+      if (row?.['is_read_only'] !== 'true') return;
+      // New connections may reach the new primary.
+      options.executor.closeIdle?.();
+      await connection.end();
+    };
     const intervalMs = Math.max(HEARTBEAT_MS, options.idlePollSeconds * 1_000);
-    const timer = setInterval(() => void subscribe().catch(() => connection.destroy()), intervalMs).unref();
+    const timer = setInterval(() => void heartbeat().catch(() => connection.destroy()), intervalMs).unref();
     await connection.lost;
     clearInterval(timer);
   }
@@ -103,8 +122,6 @@ export function listenToPostgres(options: ListenerOptions): { close(): Promise<v
  * notifications. The test has its own channel, because its LISTEN stays on a shared server connection.
  */
 async function getsNotifications(client: PgClient, options: ListenerOptions): Promise<boolean> {
-  const { rows } = await query(client, 'select pg_backend_pid() as pid', options);
-  if (Number(rows[0]?.pid) === client.processID) return true;
   const testChannel = `kinetis_test_${randomText(8, 'hex')}`;
   let hasArrived = false;
   const arrival = new Promise<boolean>((resolve) => {
@@ -120,6 +137,8 @@ async function getsNotifications(client: PgClient, options: ListenerOptions): Pr
   return hasArrived;
 }
 
-function query(client: PgClient, sql: string, { commandTimeoutMs }: ListenerOptions) {
-  return within(Math.min(commandTimeoutMs, HEARTBEAT_MS), client.query(sql));
+/** Returns the first row of the last statement. */
+async function query(client: PgClient, sql: string, options: ListenerOptions): Promise<SqlRow | undefined> {
+  const result = await within(Math.min(options.commandTimeoutMs, HEARTBEAT_MS), client.query(sql));
+  return [result].flat().at(-1)?.rows[0];
 }

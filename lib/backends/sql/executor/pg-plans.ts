@@ -9,10 +9,10 @@ const LONGEST_LIFETIME_MS = 60_000;
  * Returns a text that changes when a table has doubled or halved. After a vacuum, the server plans again by itself, for the size
  * in `relpages`. Reading a size takes a lock, and the connection must not wait for a table that it may not need.
  */
-const SIZES = `
+const selectSizes = (isReadOnly: string): string => `
   select string_agg(
     (select relpages from pg_class where oid = relation) || ' ' || floor(ln(pg_relation_size(relation) + 1) / ln(2)), ','
-  ) as sizes
+  ) as sizes, ${isReadOnly} as is_read_only
   from (select to_regclass(unnest((select $1::text[]))) as relation) as tables
   where (select set_config('lock_timeout', '1ms', true)) is not null`;
 
@@ -22,12 +22,12 @@ export class PlannedSizes {
 
   constructor(private readonly tables: () => TableNames) {}
 
-  /** If it returns true, the caller must discard the connection's plans. */
-  async areOutdated(connection: object, { all }: Statements): Promise<boolean> {
+  /** If it returns true, the caller must discard the connection's plans. The request also selects the expression `isReadOnly`. */
+  async areOutdated(connection: object, { all }: Statements, isReadOnly: string): Promise<boolean> {
     const planned = this.#planned.get(connection);
     const quoted = quotedSchema(this.tables(), 'postgresql');
     const names = TABLES.map((name) => withTableNames(`kinetis_queue_${name}`, quoted));
-    const [row] = await all(SIZES, [names]).catch((error: unknown) => {
+    const [row] = await all(selectSizes(isReadOnly), [names]).catch((error: unknown) => {
       if (endsPostgresqlConnection(error)) throw error;
       return [];
     });

@@ -3,6 +3,7 @@ import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-err
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { PlannedSizes } from './pg-plans.js';
+import { MAY_READ_DEFAULTS, readOnlyExpression } from './pg-read-only.js';
 import type { ServerProtocol } from './server.executor.js';
 import {
   type SqlRow,
@@ -49,6 +50,11 @@ const pooledCorrections = new WeakMap<object, string>();
 
 /** For each connection, the identity of its database. */
 const servers = new WeakMap<object, unknown>();
+
+/** The connections that read the settings of new sessions. Behind a pooler, a new connection may get an old session. */
+const readingDefaults = new WeakSet<object>();
+
+const isReadOnlyOn = (raw: object): string => readOnlyExpression(readingDefaults.has(raw));
 
 /** The queue has a bounded set of statements. Any beyond this many are sent without a name. */
 const MAX_NAMES = 500;
@@ -113,13 +119,14 @@ export function pgProtocol(
       servers.set(raw, found['server']);
       const corrections = await correctSettings(pgStatements(raw), found, Reflect.get(raw, 'processID'));
       if (corrections !== null) pooledCorrections.set(raw, corrections);
+      else if (found['may_read_defaults'] === true) readingDefaults.add(raw);
     },
     serverOf: (raw) => servers.get(raw),
-    async refreshPlans(raw) {
+    readOnlyCheck: (raw) => `select ${isReadOnlyOn(raw)} as is_read_only`,
+    async refreshPlans(raw, statements) {
       if (!prepare) return;
-      const statements = this.statements(raw, () => false);
       // Behind a pooler, the next statement may run in another session, whose plans have any age.
-      if (pooledCorrections.has(raw) || (await plannedSizes.areOutdated(raw, statements)))
+      if (pooledCorrections.has(raw) || (await plannedSizes.areOutdated(raw, statements, isReadOnlyOn(raw))))
         await statements.run('discard plans');
     },
     statements(raw, isInTransaction) {
@@ -203,7 +210,7 @@ const SETTINGS: readonly (readonly [name: string, value: string, accepted: RegEx
   ['exit_on_error', 'off', /^off$/],
 ];
 
-const READ = `select pg_backend_pid() as pid, (${POSTGRESQL_STATEMENTS.serverId.sql}) as server, ${SETTINGS.map(([name]) => `current_setting('${name}') as ${name}`).join(', ')}`;
+const READ = `select pg_backend_pid() as pid, (${POSTGRESQL_STATEMENTS.serverId.sql}) as server, ${MAY_READ_DEFAULTS} as may_read_defaults, ${SETTINGS.map(([name]) => `current_setting('${name}') as ${name}`).join(', ')}`;
 
 /**
  * Corrects the settings of a new connection. A pooler makes up the process id of the login, and may share the session with

@@ -1,8 +1,16 @@
+import { READ_ONLY_CHECK_MS } from '../../../contract/index.js';
 import { DeadlineExceeded, within } from '../../../internal/deadline.js';
 import { responds } from '../../../internal/freeze.js';
+import { isTrue } from '../dialects/statement.js';
 import { ConnectionPool, type PooledConnection } from './connection-pool.js';
 import type { Connect } from './server-connection.js';
-import { AcquireFailed, type SqlExecutor, type Statements, withTransactions } from './sql-executor.js';
+import {
+  AcquireFailed,
+  type SqlExecutor,
+  type SqlRow,
+  type Statements,
+  withTransactions,
+} from './sql-executor.js';
 
 /** What differs between PostgreSQL and MySQL on a connection of the queue. */
 export interface ServerProtocol {
@@ -14,7 +22,9 @@ export interface ServerProtocol {
    * Makes a connection plan its prepared statements again if the tables have changed. A plan fits the size that a table had when
    * it was made. A queue can grow from empty to a million jobs in seconds, and the server's statistics follow a minute later.
    */
-  refreshPlans?(raw: object): Promise<void>;
+  refreshPlans?(raw: object, statements: Statements): Promise<void>;
+  /** Returns a statement whose result has the column `is_read_only`. */
+  readOnlyCheck(raw: object): string;
   /** Returns the identity of the database that `setUp()` has found. */
   serverOf?(raw: object): unknown;
   statements(raw: object, isInTransaction: () => boolean): Statements;
@@ -49,35 +59,38 @@ export function serverExecutor(
   protocol: ServerProtocol,
   { poolSize, commandTimeoutMs }: { readonly poolSize: number; readonly commandTimeoutMs: number },
 ): SqlExecutor {
-  const run = (raw: object, sql: string): Promise<number> => protocol.statements(raw, () => false).run(sql);
   const pool = new ConnectionPool(poolSize, connect);
-  const plans = new WeakMap<PooledConnection, { since: number; uses: number }>();
+  const readOnlyWatch = {
+    isReadOnly: false,
+    observedAt: 0,
+    check: async (): Promise<void> => release(await acquireLive(pool, protocol, commandTimeoutMs), 0),
+  };
 
-  /** The caller already has its result, and does not wait for this. */
-  async function release(connection: PooledConnection): Promise<void> {
-    const { since, uses } = plans.get(connection) ?? { since: connection.openedAt, uses: 0 };
-    const areOld = uses + 1 >= PLAN_LIFETIME_USES && performance.now() - since > PLAN_LIFETIME_MS;
-    plans.set(connection, areOld ? { since: performance.now(), uses: 0 } : { since, uses: uses + 1 });
-    if (protocol.refreshPlans !== undefined && areOld) {
-      try {
-        await within(commandTimeoutMs, protocol.refreshPlans(connection.raw));
-      } catch {
-        return pool.discard(connection);
+  /** Any result may show whether the server is read-only, so that an idle worker needs no request to find out. */
+  function guarded(connection: PooledConnection) {
+    return guard(connection.raw, protocol, commandTimeoutMs, ([row]) => {
+      if (row?.['is_read_only'] === undefined) return;
+      // A poll does not see a setting that only new sessions get, so it must not undo what a check has found.
+      if (isTrue(row['is_read_only']) && !connection.isReadOnly) {
+        connection.isReadOnly = true;
+        pool.closeIdle();
       }
-    }
-    pool.release(connection);
+      readOnlyWatch.isReadOnly = connection.isReadOnly;
+      readOnlyWatch.observedAt = connection.observedAt = performance.now();
+    });
   }
 
-  /** Pings a connection that has been through a freeze, and takes another if it does not respond. */
-  async function acquireLive(timeoutMs: number): Promise<PooledConnection> {
-    const freezes = pool.freezes.count();
-    for (;;) {
-      const connection = await pool.acquire(timeoutMs);
-      if (connection.freezes >= freezes) return connection;
-      connection.freezes = freezes;
-      if (await responds(run(connection.raw, 'select 1'))) return connection;
-      pool.discard(connection);
+  /** A session's caller already has its result, and does not wait for this. */
+  async function release(connection: PooledConnection, validMs = READ_ONLY_CHECK_MS): Promise<void> {
+    try {
+      if (protocol.refreshPlans !== undefined && countUse(connection) === 'plans-are-old')
+        await protocol.refreshPlans(connection.raw, guarded(connection).statements);
+      if (performance.now() - connection.observedAt >= validMs)
+        await guarded(connection).statements.all(protocol.readOnlyCheck(connection.raw));
+    } catch {
+      return pool.discard(connection);
     }
+    pool.release(connection);
   }
 
   return {
@@ -85,8 +98,8 @@ export function serverExecutor(
       for (let attempt = 1; ; attempt += 1) {
         const connection = await (isSettlement
           ? pool.acquire(acquireTimeoutMs)
-          : acquireLive(acquireTimeoutMs));
-        const { statements, end } = guard(connection.raw, protocol, commandTimeoutMs);
+          : acquireLive(pool, protocol, acquireTimeoutMs));
+        const { statements, end } = guarded(connection);
         try {
           return await work(
             withTransactions(statements, protocol.begin, protocol.serverOf?.(connection.raw)),
@@ -99,13 +112,44 @@ export function serverExecutor(
         }
       }
     },
+    readOnlyWatch,
     closeIdle: () => pool.closeIdle(),
     close: () => pool.close(Math.min(commandTimeoutMs, CLOSE_GRACE_MS)),
   };
 }
 
+const plans = new WeakMap<PooledConnection, { since: number; uses: number }>();
+
+function countUse(connection: PooledConnection): 'plans-are-old' | 'plans-are-fresh' {
+  const { since, uses } = plans.get(connection) ?? { since: connection.openedAt, uses: 0 };
+  const areOld = uses + 1 >= PLAN_LIFETIME_USES && performance.now() - since > PLAN_LIFETIME_MS;
+  plans.set(connection, areOld ? { since: performance.now(), uses: 0 } : { since, uses: uses + 1 });
+  return areOld ? 'plans-are-old' : 'plans-are-fresh';
+}
+
+/** Pings a connection that has been through a freeze, and takes another if it does not respond. */
+async function acquireLive(
+  pool: ConnectionPool,
+  protocol: ServerProtocol,
+  timeoutMs: number,
+): Promise<PooledConnection> {
+  const freezes = pool.freezes.count();
+  for (;;) {
+    const connection = await pool.acquire(timeoutMs);
+    if (connection.freezes >= freezes) return connection;
+    connection.freezes = freezes;
+    if (await responds(protocol.statements(connection.raw, () => false).run('select 1'))) return connection;
+    pool.discard(connection);
+  }
+}
+
 /** Gives each statement of one session a deadline. After `end()` they reject, because the connection is back in the pool. */
-function guard(raw: object, protocol: ServerProtocol, timeoutMs: number) {
+function guard(
+  raw: object,
+  protocol: ServerProtocol,
+  timeoutMs: number,
+  onRows: (rows: readonly SqlRow[]) => void,
+) {
   let failure: { readonly error: unknown } | undefined;
   let hasEnded = false;
   /** When the last statement of the open transaction was sent. It is null outside a transaction. */
@@ -123,7 +167,9 @@ function guard(raw: object, protocol: ServerProtocol, timeoutMs: number) {
     if (sql === 'commit' || sql === 'rollback') sentAt = null;
     else if (sql === protocol.begin || sentAt !== null) sentAt = performance.now();
     try {
-      return await within(timeoutMs, statement());
+      const result = await within(timeoutMs, statement());
+      if (Array.isArray(result)) onRows(result);
+      return result;
     } catch (error) {
       // After a failed rollback, the transaction may still be open.
       if (sql !== 'rollback' && !protocol.endsConnection(error)) throw error;

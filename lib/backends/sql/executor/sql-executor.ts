@@ -1,3 +1,4 @@
+import type { ReadOnlyWatch } from '../../../contract/index.js';
 import { NO_PASSWORD_ADVICE } from '../../../internal/password.js';
 
 /** PostgreSQL binds a list as an array. MySQL expands it to the values of `in (?)`. */
@@ -32,6 +33,8 @@ export interface SessionOptions {
 export interface SqlExecutor {
   /** The connection object of the MikroORM that the database came from, if any. */
   readonly ormConnection?: unknown;
+  /** SQLite has none. */
+  readonly readOnlyWatch?: ReadOnlyWatch;
   /**
    * Runs work on one connection, outside any transaction of the application. If there is no connection in time, it
    * rejects with `AcquireFailed` and the work never runs.

@@ -57,7 +57,7 @@ where table_schema = coalesce(:schema, database()) and table_name = :table and c
 
 -- name: writeAccess
 -- Returns whether the server is read-only. An administrator can write nevertheless.
-select concat(@@global.read_only) not in ('0', 'OFF') as is_read_only;
+select kinetis_is_read_only() as is_read_only;
 
 -- name: oldestTransaction
 -- Returns the oldest transaction that waits for no lock, unless its connection has chosen another database.

@@ -44,6 +44,7 @@ select
   kinetis_now() as now, own.due_at, own.turn, own.full_at, own.paused_until, own.last_turn, own.limits,
   saved.limits as saved_limits, saved.turn as saved_turn, saved.full_at as saved_full_at,
   saved.paused_until as saved_paused_until, overrides.limits as override_limits, overrides.full_at as override_full_at,
+  kinetis_is_read_only() as is_read_only,
   (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused,
   (
     select 1 from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_ready) */

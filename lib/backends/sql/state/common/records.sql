@@ -69,7 +69,7 @@ select count(*) as records from (
 ) as counted;
 
 -- name: nextDue
--- Returns the clock and the earliest due time of a kind, without a lock. Result: now, due_at.
+-- Returns the clock and the earliest due time of a kind, without a lock. Result: now, due_at, is_read_only.
 -- PostgreSQL's range excludes nothing. After a vacuum under an old snapshot has recorded the table as empty, it keeps the ordered
 -- index scan cheaper for the planner than reading and sorting the whole kind.
 select kinetis_now() as now, (
@@ -80,7 +80,7 @@ select kinetis_now() as now, (
     and (expires_at is null or expires_at > kinetis_now())
   order by due_at
   limit 1
-) as due_at;
+) as due_at, kinetis_is_read_only() as is_read_only;
 
 -- name: findDue
 -- Returns the records of a kind that became due first, without a lock. PostgreSQL's `lease` explains the subqueries.
