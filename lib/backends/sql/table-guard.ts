@@ -84,6 +84,13 @@ export class TableGuard {
     return insert().catch((error: unknown) => this.#afterFailure(error, dialect, check, insert));
   }
 
+  /** Spares the first push or fetch its check, unless there is something to repair. It changes nothing, because `doctor` connects too. */
+  async inspect(session: SqlSession, dialect: SqlDialect): Promise<void> {
+    if (!(dialect instanceof PostgresqlDialect) || this.#servers.has(session.server)) return;
+    const found = await checkSequences(session, dialect, { repairs: false }).catch(() => null);
+    if (found !== null && tablesBehind(found).length === 0) this.#remember(found, [session.server]);
+  }
+
   /** Advances the sequences if this user may, and warns otherwise. */
   async prepare(session: SqlSession, dialect: SqlDialect): Promise<void> {
     if (dialect instanceof PostgresqlDialect && !this.#servers.has(session.server))
@@ -181,17 +188,21 @@ export class TableGuard {
     seen = session.server,
   ): Promise<Sequences> {
     const found = await checkSequences(session, dialect, { repairs: true });
-    this.#behind = tablesBehind(found);
-    // A move may be undone, and then the sequences of the first database are behind.
-    if (found.server !== this.#checkedServer) this.#servers.clear();
-    this.#checkedServer = found.server;
-    for (const server of [found.server, session.server, seen]) this.#servers.add(server);
+    this.#remember(found, [session.server, seen]);
     for (const table of found.advanced)
       this.#warn(
         `sql(): the sequence of ${dialect.tables.prefix}${table} was behind its rows, as after a move by logical replication. It has been advanced.`,
       );
     this.#warnOnce('sequences', this.#behind.length > 0 ? [notAdvanced(dialect, this.#behind)] : []);
     return found;
+  }
+
+  #remember(found: Sequences, aliases: readonly unknown[]): void {
+    this.#behind = tablesBehind(found);
+    // A move may be undone, and then the sequences of the first database are behind.
+    if (found.server !== this.#checkedServer) this.#servers.clear();
+    this.#checkedServer = found.server;
+    for (const server of [found.server, ...aliases]) this.#servers.add(server);
   }
 
   /** Rejects if this user could fetch no job, or could not delete the jobs that it has run. */

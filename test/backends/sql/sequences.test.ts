@@ -163,6 +163,7 @@ describe.runIf(isTested('postgres'))('a sequence that is behind its table', () =
     await restart(connection, 'inbox');
     await addRow('second');
     const backend = await openBackend({ connection, inbox: true });
+    await backend.connect();
     const behind = { status: 'rejecting', mend: expect.stringMatching(STATEMENT) };
     expect((await backend.checkServer(USE)).write).toMatchObject(behind);
     expect((await backend.checkServer(USE)).write).toMatchObject(behind);
