@@ -2,6 +2,7 @@ import { InvalidQueueArgumentException, parseArgument } from '../contract/index.
 import {
   aheadOf,
   blockerOf,
+  cancelRequest,
   droppedIn,
   GROUP,
   isReplaceable,
@@ -24,6 +25,7 @@ import {
   withdrawDelayed,
   withExtraJob,
   withPlan,
+  withRequest,
   withRetired,
   withTimesUpTo,
 } from '../features/schedules/index.js';
@@ -186,16 +188,17 @@ export class QueueSchedules {
         `remove(): the schedule "${name}" is declared in code. Call pause(), or delete it from provideSchedules().`,
       );
     }
-    const { facts: existed } = await records.decide(
+    const { facts: removed } = await records.decide(
       name,
       async ({ value, record }) => {
         if (value) await withdrawDelayed(this.#connection.feature(Tracker), value);
-        return record !== null;
+        return { value, existed: record !== null };
       },
       () => null,
     );
+    await cancelRequest(this.#connection.feature(Tracker), removed.value);
     await this.#scheduler.runs.remove(name);
-    return existed;
+    return removed.existed;
   }
 
   /**
@@ -224,7 +227,9 @@ export class QueueSchedules {
   async #request(name: string, known: StateView, id: string): Promise<string | null> {
     const change = (_: unknown, view: ScheduleView) => {
       const [state, { now }] = [stateIn(view), view];
-      return state?.requested === null ? { ...state, requested: { id, at: now } } : undefined;
+      return state?.requested === null
+        ? withRequest(this.#connection.feature(Tracker), state, { id, at: now })
+        : undefined;
     };
     const { value } = await this.#scheduler.update(name, change, known);
     return value?.requested?.id ?? null;
@@ -244,7 +249,10 @@ export class QueueSchedules {
 
   async #withRuns(name: string, view: ScheduleView): Promise<Schedule> {
     const recentRuns = view.value === null ? [] : await this.#scheduler.runs.list(name, view.value);
-    const schedule = { ...(await scheduleOf(name, view)), recentRuns };
+    const { lastJobId, ...fields } = await scheduleOf(name, view);
+    // The runs leave out a job that has no status yet, and one that was dropped as a duplicate.
+    const last = recentRuns.find(({ id }) => id === lastJobId) ?? recentRuns[0];
+    const schedule = { ...fields, lastJobId: lastJobId && (last?.id ?? null), recentRuns };
     const dropped = view.value && droppedIn(view.value);
     if (!view.value || !dropped || schedule.nextRunAt === null) return schedule;
     // The state store can list schedules while the server of their jobs is down.

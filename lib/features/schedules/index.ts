@@ -4,6 +4,7 @@ export * from './declared-schedule.js';
 export * from './due-schedules.js';
 export * from './firing.js';
 export * from './name-clashes.js';
+export { cancelRequest, withRequest } from './requests.js';
 export * from './schedule-options.js';
 export * from './schedule-record.js';
 export * from './schedule-runs.js';

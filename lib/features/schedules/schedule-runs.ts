@@ -69,21 +69,24 @@ export class ScheduleRuns {
     if (lastRunAt === null && firings.length === 0) return [];
     const outcomes = (await this.#outcomes.read(name)).value ?? [];
     const all = new Map<string, Firing>([...outcomes, ...firings].map((each) => [each.id, each]));
-    const runOf = async ({ id, at, failure }: Firing): Promise<ScheduleRun> => {
+    const runOf = async ({ id, at, failure }: Firing): Promise<ScheduleRun | []> => {
       const kept =
         outcomes.find((each) => each.id === id) ?? (failure && { state: 'failed' as const, ...failure });
       // Only a success is final, because an operator can retry a failed job.
       const status = kept?.state === 'succeeded' ? null : await this.#connection.feature(Tracker).status(id);
       const known = status ?? kept;
+      // Its worker is about to store its status.
+      if (!known && pending.some(({ body }) => body.id === id)) return [];
       return {
         id,
         scheduledAt: new Date(at),
-        state: known?.state ?? (pending.some(({ body }) => body.id === id) ? 'waiting' : 'unknown'),
+        state: known?.state ?? 'unknown',
         finishedAt: known?.finishedAt ? new Date(known.finishedAt) : null,
         error: known?.error ? shortError(known.error) : null,
       };
     };
-    return Promise.all(newest([...all.values()].filter(({ isDuplicate }) => !isDuplicate)).map(runOf));
+    const runs = newest([...all.values()].filter(({ isDuplicate }) => !isDuplicate));
+    return (await Promise.all(runs.map(runOf))).flat();
   }
 
   async #copy(name: string, id: string, at: number): Promise<void> {

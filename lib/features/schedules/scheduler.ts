@@ -23,17 +23,10 @@ import { cancelUnlessRunning, looksPurged, Tracker } from '../tracking/index.js'
 import { checkAhead } from './ahead.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import { Deployments } from './deployments.js';
-import {
-  afterPush,
-  allPushed,
-  decideDue,
-  type Fireable,
-  pushJobs,
-  type Transition,
-  withJob,
-} from './firing.js';
+import { afterPush, allPushed, decideDue, type Fireable, pushJobs, type Transition } from './firing.js';
 import { inQueueOfJob } from './following.js';
 import { replacementClashes } from './name-clashes.js';
+import { fireRequest } from './requests.js';
 import { retireSchedules, type ScheduleSearch } from './retirement.js';
 import {
   GROUP,
@@ -325,7 +318,7 @@ export class Scheduler implements WorkerFeature {
       // Pending jobs belong to the worker that decided on them, until its lease ends.
       if (schedule === null || state.pending.length > 0) return undefined;
       if (state.requested !== null)
-        return withJob({ state: { ...state, requested: null }, reports: [] }, schedule, state.requested, now);
+        return fireRequest(this.#connection.feature(Tracker), schedule, state, state.requested, now);
       if (state.paused) return undefined;
       const upcoming = await upcomingOf(name, state, schedule.plan);
       if (upcoming.first <= now) return decideDue(this.#connection, schedule, state, upcoming, now);

@@ -29,6 +29,8 @@ export {
   failedAgain,
   isActive,
   isUndoing,
+  neverStored,
+  rejected,
   replaced,
   restored,
   resumed,
