@@ -1,4 +1,4 @@
-import { placeOf } from '../features/batches/index.js';
+import { heldPlaceOf } from '../features/batches/index.js';
 import { formatCount, formatWhen, UNKNOWN } from '../internal/format.js';
 import { truncateText } from '../queue/truncate.js';
 import { type Content, href, type Html, markup, type Params, type ResolvedContent } from './html.js';
@@ -205,7 +205,7 @@ export function progress(label: string, done: number, total: number): Html {
     ${formatCount(done)} of ${formatCount(total)}</span>`;
 }
 
-/** The ids of different trees of jobs end alike, so they need more digits. */
+/** The ids of different flows and their jobs end alike, so they need more digits. */
 export function shortIdOf(id: string): string {
-  return id.slice(placeOf(id) ? -14 : -6);
+  return id.slice(heldPlaceOf(id) ? -14 : -6);
 }

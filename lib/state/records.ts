@@ -107,7 +107,7 @@ export class Records<Value> {
     const { waitable = { subject: 'record', queueOf: () => undefined } } = this.#type;
     return (this.#poll ??= new RecordPoll(
       this.client,
-      (id, last) => this.find(id, last),
+      (id, last) => this.findToWatch(id, last),
       waitable,
       this.#prefix,
     ));
@@ -125,6 +125,10 @@ export class Records<Value> {
   /** Reads by an id that may come from a URL. One that no job or batch can have could fail other reads of its request. */
   async find(id: string, last?: RecordView<Value>): Promise<RecordView<Value>> {
     return ID_PATTERN.test(id) ? this.read(id, last) : { now: 0, record: null, value: null };
+  }
+
+  protected findToWatch(id: string, last?: RecordView<Value>): Promise<RecordView<Value>> {
+    return this.find(id, last);
   }
 
   /** See `StateClient.update()`. The watchers of this process see the result at once. */

@@ -31,7 +31,14 @@ import {
 } from '../../queue/index.js';
 import { assertWritten, dueAtTime, type JobTemplate } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, parseFlow, type Links } from './batch-options.js';
-import { type BatchRecord, type Callback, deadlinesAfter, LONGEST_DEADLINE_SECONDS } from './batch-record.js';
+import {
+  type BatchRecord,
+  type Callback,
+  deadlinesAfter,
+  LONGEST_DEADLINE_SECONDS,
+  memberIdOf,
+  newFlowId,
+} from './batch-record.js';
 import type { BatchRecords, MemberReport } from './batch-records.js';
 import { Batches } from './batches.js';
 import { labelPages, type MemberLabel } from './member-labels.js';
@@ -63,7 +70,13 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   connection.state(call);
   const { records } = connection.feature(Batches);
   const heldIndexes = new Set(flow?.dependents.map(({ index }) => index));
-  const all = check(connection, [...request.members, ...request.callbacks.map(([, links]) => links)]);
+  const checked = check(connection, [...request.members, ...request.callbacks.map(([, links]) => links)]);
+  const id = flow === null ? newId() : newFlowId();
+  // A held job has no status yet, so its id must lead to its flow.
+  const all = checked.map(([first, ...later], index): Pushes => [
+    heldIndexes.has(index) ? { ...first, id: memberIdOf(id, index) } : first,
+    ...later,
+  ]);
   const members = all.slice(0, request.members.length);
   const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
   for (const [index, pushes] of all.entries()) {
@@ -75,7 +88,6 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     if (flow !== null) assertNoUniqueKey(pushes[0]);
   }
   const join = transaction === undefined ? connection.transactions?.find() : undefined;
-  const id = newId();
   const ids = await withSpans(connection, all, async (spans) => {
     const keyOf = (index: number) => request.callbacks[index - members.length]?.[0] ?? index;
     const jobs = encodeAll(call, all, (pushes, index) => {

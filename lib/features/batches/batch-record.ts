@@ -218,9 +218,15 @@ export function batchStatusOf(id: string, batch: BatchRecord): BatchStatus {
 
 /** The id of a tree ends like this. A member has its number in place of the last four digits, so it needs no index. */
 const ID_END = 'f10fffff';
+/** The same for a flow of `queue.flow()`. Only its members with dependencies have such ids. */
+const FLOW_ID_END = 'f20fffff';
 
 export function newTreeId(): string {
   return newId().slice(0, -ID_END.length) + ID_END;
+}
+
+export function newFlowId(): string {
+  return newId().slice(0, -FLOW_ID_END.length) + FLOW_ID_END;
 }
 
 export function memberIdOf(treeId: string, index: number): string {
@@ -228,7 +234,18 @@ export function memberIdOf(treeId: string, index: number): string {
 }
 
 /** The id of another job can have this form by chance. Its tree is then unknown. */
-export function placeOf(jobId: string): { readonly id: string; readonly index: number } | null {
+export function placeOf(jobId: string): MemberPlace | null {
+  return placeAmong(ID_END, jobId);
+}
+
+/** Like `placeOf()`, for any job that a flow or a tree may hold. */
+export function heldPlaceOf(jobId: string): MemberPlace | null {
+  return placeOf(jobId) ?? placeAmong(FLOW_ID_END, jobId);
+}
+
+export type MemberPlace = { readonly id: string; readonly index: number };
+
+function placeAmong(idEnd: string, jobId: string): MemberPlace | null {
   const id = `${jobId.slice(0, -4)}ffff`;
-  return id.endsWith(ID_END) ? { id, index: Number.parseInt(jobId.slice(-4), 16) } : null;
+  return id.endsWith(idEnd) ? { id, index: Number.parseInt(jobId.slice(-4), 16) } : null;
 }

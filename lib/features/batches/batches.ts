@@ -26,11 +26,12 @@ import {
   type Report,
   type StateView,
 } from '../../state/index.js';
-import { type BatchHooks, failedDeliveryOf, type Tracker } from '../tracking/index.js';
+import { type BatchHooks, failedDeliveryOf, type JobRecord, Tracker } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
-import { type BatchView, placeOf } from './batch-record.js';
+import { type BatchView, heldPlaceOf, placeOf } from './batch-record.js';
 import { BATCH_PREFIX, type BatchCancelListener, BatchRecords, type MemberReport } from './batch-records.js';
 import { areSuccesses, Collectors, type Role, type Turn } from './collectors.js';
+import { readHeldStatus } from './held-status.js';
 import { noteRetry } from './member-retries.js';
 import { MEMBER } from './member-states.js';
 
@@ -208,6 +209,13 @@ export class Batches implements Feature, BatchHooks {
     const place = this.#connection.hasStateStore && placeOf(jobId);
     if (place && (await this.records.readGraph(place.id))[place.index]?.onFailure === 'block')
       await this.applyDurably(place.id, [{ index: place.index, state: MEMBER.cancelled }]);
+  }
+
+  heldStatus(jobId: string, last: JobRecord | null): Promise<JobRecord | null> | undefined {
+    const place = heldPlaceOf(jobId);
+    return place === null
+      ? undefined
+      : readHeldStatus(this.#connection.feature(Tracker), this.records, place, last);
   }
 
   /** An operator can retry such a job while the state store is down. */

@@ -98,6 +98,11 @@ export class Outbox implements Staging {
     };
   }
 
+  async stagedJob(id: string): Promise<NewJob | null> {
+    const row = await this.backend.findJob(this.queue, id);
+    return row && entryOf(row);
+  }
+
   /** Like the method of a backend, for a job of the target. */
   async findJob(_queue: string, id: string): Promise<StoredJob | null> {
     const row = await this.backend.findJob(this.queue, id);

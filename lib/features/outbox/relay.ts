@@ -165,6 +165,7 @@ export class Relay {
     try {
       const checking = this.#target.eviction.checkBackend();
       if (checking !== undefined) await checking;
+      for (const feature of this.#target.features) await feature.beforeRelay?.(jobs);
       outcomes = await storeEach(this.#target, jobs);
     } catch (error) {
       outcomes = jobs.map(() => ({ status: 'unknown', error: asError(error) }));

@@ -167,7 +167,7 @@ export async function cancelTracked(
   filter?: ClassFilter,
 ): Promise<boolean> {
   const { records, connection } = tracker;
-  const before = filtered(await records.find(id), filter);
+  const before = filtered(await records.findEarly(id), filter);
   const { value: seen } = before;
   if (seen === null || isFinished(seen.state) || (await how?.isCurrent(before)) === false) return false;
   if (seen.startedAt !== undefined && !(await preventCompletion(connection.backend, id))) return false;

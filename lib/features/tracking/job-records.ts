@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { type FeatureSettings, isInMemory, type JobBody } from '../../contract/index.js';
+import { type FeatureSettings, ID_PATTERN, isInMemory, type JobBody } from '../../contract/index.js';
 import type { Keyring } from '../../encryption/index.js';
 import { LONGEST_STEPS_SECONDS } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
@@ -25,6 +25,9 @@ const LONGEST_SECONDS = 100 * 365 * 24 * 3_600;
 
 const SCHEMA = v.object({ state: v.string(), attempts: v.pipe(v.number(), v.integer()) });
 
+/** Looks for a job that has no status yet. Returns undefined if there is no place to look. `last` is its previous result. */
+type StandIn = (id: string, last: JobRecord | null) => Promise<JobRecord | null> | undefined;
+
 /** The records of one connection's tracked jobs, and how long each is kept. */
 export class JobRecords extends Records<JobRecord> {
   /** A copy of each outcome whose delivery may not be settled yet. Retention leaves these alone. */
@@ -40,8 +43,9 @@ export class JobRecords extends Records<JobRecord> {
   readonly #connection: string;
   /** A broker cannot list its jobs. Elsewhere a second list would only slow each write down. */
   readonly #listsUnfinished: boolean;
+  readonly #standIn: StandIn;
 
-  constructor(connection: QueueConnection) {
+  constructor(connection: QueueConnection, standIn: StandIn) {
     // Job ids are unique everywhere, so connections that share a store share this kind. A moved job keeps its status.
     super(() => connection.state('A tracked job'), {
       kind: 'job',
@@ -57,6 +61,7 @@ export class JobRecords extends Records<JobRecord> {
           ? record
           : { connection: connection.storedName, ...record },
     });
+    this.#standIn = standIn;
     this.#listsUnfinished = !connection.backend.capabilities.browse;
     this.keyring = connection.keyring;
     this.#history = connection.settings.history;
@@ -67,6 +72,21 @@ export class JobRecords extends Records<JobRecord> {
   async readKept(id: string, read = (records: Records<JobRecord>) => records.read(id)): Promise<StatusView> {
     const view = await read(this);
     return view.value === null ? { ...view, value: (await read(this.unsettled)).value } : view;
+  }
+
+  /** Like `find()`, but it also knows a job that waits in a flow or an outbox, and gets its status when it leaves there. */
+  async findEarly(id: string, last?: StatusView): Promise<StatusView> {
+    const view = await this.find(id, last?.record ? last : undefined);
+    const held =
+      view.record === null && ID_PATTERN.test(id) ? this.#standIn(id, last?.value ?? null) : undefined;
+    if (held === undefined) return view;
+    const value = await held;
+    // The job may have left that place between the two reads.
+    return value === null ? this.find(id) : { ...view, value };
+  }
+
+  protected override findToWatch(id: string, last?: StatusView): Promise<StatusView> {
+    return this.findEarly(id, last);
   }
 
   /** Call when a cancelled job has left its queue. Its retention starts now. */

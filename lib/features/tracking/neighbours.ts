@@ -16,6 +16,11 @@ export interface CancelListener {
 }
 
 export interface BatchHooks {
+  /**
+   * Stands for the status of a job that its flow has not pushed yet. Returns null if the flow has pushed it, and undefined for the
+   * id of any other job. `last` is an earlier result.
+   */
+  heldStatus(id: string, last: JobRecord | null): Promise<JobRecord | null> | undefined;
   /** Called before a failed job is deleted by hand. */
   dropFailed(id: string): Promise<void>;
   /** The failure of a job without a status is recorded in its batch, if anywhere. */

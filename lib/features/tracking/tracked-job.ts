@@ -48,12 +48,16 @@ export class TrackedJob<Result = unknown> {
 
   /** Returns null if the job is unknown: it was not tracked, its retention has ended, or it has another class. */
   async status(): Promise<JobStatus<Result> | null> {
-    return this.#statusIn(await this.#records.find(this.id));
+    return this.#statusIn(await this.#records.findEarly(this.id));
   }
 
   /** Like `status()`, with the job's log, its attempts and any arguments that were kept. */
   async details(): Promise<JobDetails<Result> | null> {
-    return readDetails(this.#records, this.id, filtered(await this.#records.find(this.id), this.#filter));
+    return readDetails(
+      this.#records,
+      this.id,
+      filtered(await this.#records.findEarly(this.id), this.#filter),
+    );
   }
 
   /**
