@@ -18,7 +18,7 @@ export interface StepStatus {
   readonly until: Date | null;
   /** The signals that end a wait. */
   readonly signals: readonly string[];
-  /** The id of the child of a `job` step. */
+  /** The id of the child of a `job` step. It is null until the child has a status. */
   readonly childId: string | null;
   /** It is undefined unless the step has a value of at most 200 characters. */
   readonly value: WireValue | undefined;

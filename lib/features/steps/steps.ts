@@ -50,7 +50,7 @@ import {
 } from './run-record.js';
 import { StoppedJobs } from './stopped-jobs.js';
 import { type ShownStep, smallValue, STEP_NAME } from './stored-step.js';
-import { timelineOf } from './timeline.js';
+import { timelineOf, withoutUnknownChildren } from './timeline.js';
 
 const MAX_SIGNALS = 100;
 /** A run record has room for that many signals of the first size, and ciphertext is a third larger. */
@@ -111,7 +111,7 @@ export class Steps implements Feature, StepHooks {
     filter: ClassFilter | undefined,
   ): Promise<{ fate: SignalFate; isRunning: boolean }> {
     const [found, view] = await Promise.all([
-      this.tracker.records.find(id).then((each) => filtered(each, filter)),
+      this.tracker.records.findEarly(id).then((each) => filtered(each, filter)),
       this.parking.records.find(id),
     ]);
     const status = withSteps(found.value);
@@ -197,7 +197,12 @@ export class Steps implements Feature, StepHooks {
       if (name === undefined || !filter(name)) return null;
     }
     const journal = await this.parking.readJournal(id);
-    return timelineOf(await records.read(id), journal, run, this.tracker.connection.keyring);
+    const timeline = timelineOf(await records.read(id), journal, run, this.tracker.connection.keyring);
+    return withoutUnknownChildren(
+      timeline,
+      journal,
+      async (child) => (await records.read(child)).value !== null,
+    );
   }
 
   async beforeCancel(id: string, record: JobRecord): Promise<void> {

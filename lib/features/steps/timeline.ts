@@ -80,6 +80,23 @@ export function timelineOf(
   };
 }
 
+/** A step stores the id of its child before it pushes that child, and its worker can crash in between. */
+export async function withoutUnknownChildren(
+  timeline: StepTimeline,
+  journal: Journal,
+  hasStatus: (id: string) => Promise<boolean>,
+): Promise<StepTimeline> {
+  const unknown = new Set<StepStatus>();
+  const check = async (step: StepStatus): Promise<void> => {
+    const { name, childId, finishedAt } = step;
+    if (childId === null || finishedAt !== null || journal.steps.get(name)?.isPushed) return;
+    if (!(await hasStatus(childId))) unknown.add(step);
+  };
+  await Promise.all(timeline.steps.map(check));
+  const shown = (step: StepStatus): StepStatus => (unknown.has(step) ? { ...step, childId: null } : step);
+  return { ...timeline, steps: timeline.steps.map(shown), waitingFor: timeline.waitingFor.map(shown) };
+}
+
 /** The stored steps, updated by those that the job's worker reports as running, and by the undos that are stuck. */
 function latestSteps(status: StatusView, journal: Journal, isEnding: boolean): ShownStep[] {
   const { value: record } = status;
@@ -106,7 +123,7 @@ export function describeWait({ name, type, until, signals, childId, attempts }: 
   const step = `The ${type === 'undo' ? 'undo of the ' : ''}step "${name}"`;
   const time = until === null ? '' : ` (${type === 'signal' ? 'timeout' : 'due'} ${formatWhen(until)})`;
   if (type === 'sleep') return `${step} sleeps${time}.`;
-  if (type === 'job') return `${step} waits for the job ${childId}.`;
+  if (type === 'job') return childId ? `${step} waits for the job ${childId}.` : `${step} pushes its job.`;
   if (type === 'signal') return `${step} waits for the signal "${signals.join('" or "')}"${time}.`;
   return `${step} waits for attempt ${attempts + 1}${time}.`;
 }
