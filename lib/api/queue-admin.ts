@@ -42,6 +42,7 @@ import {
   type JobOutcomeEvent,
   type RescheduleOptions,
   rescheduleStored,
+  type OnRetried,
   TrackedJob,
   Tracker,
   trackingFailedJobs,
@@ -172,20 +173,25 @@ export class QueueAdmin {
   get failed(): FailedJobs {
     const connection = this.#connection;
     const { backend, hasStateStore } = connection;
+    const steps = hasStateStore ? connection.feature(Steps) : undefined;
     if (!keepsFailedJobs(backend) && hasDeadLetters(backend)) {
       const unsupported = () =>
         this.#unsupported('failed', 'list or select failed jobs', backend.whyNot?.failedJobs);
-      const failed = asFailedJobs(backend, connection, unsupported);
+      const failed = (onRetried?: OnRetried) => asFailedJobs(backend, connection, unsupported, onRetried);
       return new FailedJobs(
-        failed,
-        hasStateStore ? retriesWithUndos(connection.feature(Steps), failed) : failed,
+        failed(),
+        steps && { steps, changesWith: (onRetried) => retriesWithUndos(steps, failed(onRetried)) },
       );
     }
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    if (!hasStateStore) return new FailedJobs(backend, backend, connection);
-    const changes = connection.feature(Keys).withKeys(backend, trackingFailedJobs(backend, this.#tracker));
-    return new FailedJobs(backend, retriesWithUndos(connection.feature(Steps), changes), connection);
+    if (steps === undefined) return new FailedJobs(backend, undefined, connection);
+    const changesWith = (onRetried?: OnRetried) =>
+      retriesWithUndos(
+        steps,
+        connection.feature(Keys).withKeys(backend, trackingFailedJobs(backend, this.#tracker, onRetried)),
+      );
+    return new FailedJobs(backend, { steps, changesWith }, connection);
   }
 
   /** The jobs that are ready, delayed or reserved. */

@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import {
   type BrowsingBackend,
   type FailedJobsBackend,
+  type FailedParent,
   type Failure,
   InvalidQueueArgumentException,
   isCompleted,
@@ -20,8 +21,9 @@ import {
 } from '../contract/index.js';
 import { type Keyring, NO_KEYS, withOpenedArguments } from '../encryption/index.js';
 import { unwrapped } from '../features/outbox/index.js';
-import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
-import { type Hints, oneOf, strictOptions } from '../internal/options.js';
+import { RetriedChildren, type Steps, stillFailed } from '../features/steps/index.js';
+import type { FailedJobChanges, OnRetried, Removal } from '../features/tracking/index.js';
+import { type Hints, must, oneOf, strictOptions } from '../internal/options.js';
 import { deletionOptions, jobIn, timeAgo } from '../queue/index.js';
 import { PAGE } from '../state/index.js';
 import {
@@ -89,6 +91,12 @@ export interface FailedJobsFilter {
   readonly queue?: string | undefined;
 }
 
+/** The options of `failed.retry()`. */
+export interface FailedJobRetryOptions extends FailedJobsFilter {
+  /** Called before the call returns, if the job is a child whose failed parent needs a retry too. By default, that is logged. */
+  readonly onFailedParent?: ((parent: FailedParent) => void) | undefined;
+}
+
 /** The options of `failed.list()`. */
 export interface FailedJobsListOptions extends FailedJobsFilter {
   /** Lists only the jobs that match. A page then reads about 10,000 jobs at most, so it may be short or empty. */
@@ -118,6 +126,16 @@ export interface BrowseOptions {
 
 type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
 
+/** What a state store adds to the changes of the backend. */
+interface WithRecords {
+  readonly steps: Steps;
+  changesWith(onRetried?: OnRetried): FailedJobChanges;
+}
+
+const RETRY_OPTIONS = strictOptions({
+  ...QUEUE_OPTION.entries,
+  onFailedParent: v.optional(must('a function', v.function())),
+});
 const LIST_OPTIONS = strictOptions({
   ...QUEUE_OPTION.entries,
   ...PAGE,
@@ -140,15 +158,17 @@ const BROWSE_QUERY = strictOptions({
 export class FailedJobs {
   readonly #backend: FailedJobsBackend;
   readonly #changes: FailedJobChanges;
+  readonly #records: WithRecords | undefined;
   readonly #viewer: Viewer;
 
   constructor(
     backend: FailedJobsBackend,
-    changes: FailedJobChanges = backend,
+    records?: WithRecords,
     viewer: Viewer = { registry: undefined, keyring: NO_KEYS },
   ) {
     this.#viewer = viewer;
-    this.#changes = changes;
+    this.#records = records;
+    this.#changes = records?.changesWith() ?? backend;
     this.#backend = backend;
   }
 
@@ -194,16 +214,22 @@ export class FailedJobs {
    * Moves a job back to its queue and resets its attempts. If another job now has its unique key, the job stays failed
    * and the outcome is `duplicate`.
    */
-  async retry(id: string, options: FailedJobsFilter = {}): Promise<RetryOutcome> {
-    const queue = this.#queueOfJob('failed.retry()', id, options);
-    return this.#changes.retryFailed(id, queue);
+  async retry(id: string, options: FailedJobRetryOptions = {}): Promise<RetryOutcome> {
+    const { onFailedParent, ...filter } = parseArgument('failed.retry()', RETRY_OPTIONS, options);
+    const queue = this.#queueOfJob('failed.retry()', id, filter);
+    const { changes, children } = this.#beginRetries();
+    const outcome = await changes.retryFailed(id, queue);
+    if (onFailedParent === undefined) await children?.warn();
+    else for (const parent of (await children?.failedParents()) ?? []) onFailedParent(parent);
+    return outcome;
   }
 
   /** Retries all failed jobs, or those of one queue. */
   async retryAll(options: FailedJobsFilter = {}): Promise<RetryAllResult> {
     const { queue } = parseArgument('failed.retryAll()', RETRY_ALL_OPTIONS, options);
     this.#checkQueue('failed.retryAll()', queue);
-    return this.#changes.retryAllFailed(queue);
+    const { changes, children } = this.#beginRetries();
+    return withParents(await changes.retryAllFailed(queue), children);
   }
 
   /** Deletes a failed job. Returns false if there is none with this id. */
@@ -232,13 +258,13 @@ export class FailedJobs {
 
   /** Retries the failed jobs that match, oldest first. */
   async retryMatching(filter: FailedJobsSelection, options: BulkOptions = {}): Promise<BulkResult> {
+    const { changes, children } = this.#beginRetries();
     const retry = async (id: string, queue: string): Promise<boolean | 'duplicate'> => {
-      const outcome = await this.#changes.retryFailed(id, queue);
+      const outcome = await changes.retryFailed(id, queue);
       return outcome === 'duplicate' ? outcome : outcome === 'retried';
     };
-    return this.#select('failed.retryMatching()', filter, options).change(retry, options, {
-      keepsOrder: true,
-    });
+    const selection = this.#select('failed.retryMatching()', filter, options);
+    return withParents(await selection.change(retry, options, { keepsOrder: true }), children);
   }
 
   /** Deletes the failed jobs that match. */
@@ -247,6 +273,17 @@ export class FailedJobs {
       (id, queue) => this.#changes.flushOne?.(id, queue) ?? this.#changes.forgetFailed(id, queue),
       options,
     );
+  }
+
+  /** @internal Leaves out the parents that were retried after a call had named them. */
+  async stillFailed(parents: readonly FailedParent[]): Promise<FailedParent[]> {
+    return this.#records ? stillFailed(this.#records.steps, parents) : [];
+  }
+
+  #beginRetries(): { changes: FailedJobChanges; children?: RetriedChildren } {
+    if (this.#records === undefined) return { changes: this.#changes };
+    const children = new RetriedChildren(this.#records.steps);
+    return { changes: this.#records.changesWith(children.add), children };
   }
 
   #select(call: string, given: FailedJobsSelection, options: BulkOptions = {}): FailedSelection {
@@ -320,6 +357,14 @@ export class JobBrowser {
     parseArgument('browse.promote()', ONE_JOB, { queue, id });
     return this.#backend.promoteJob(queue, id);
   }
+}
+
+async function withParents<Result extends RetryAllResult | BulkResult>(
+  result: Result,
+  children: RetriedChildren | undefined,
+): Promise<Result> {
+  const parents = await children?.failedParents();
+  return parents?.length ? { ...result, parents } : result;
 }
 
 function filtersGoTo(method: string): Hints {

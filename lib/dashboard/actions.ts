@@ -1,12 +1,12 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
 import { ClearableQueue, describeOwed, type ExplainedJob, hiddenName } from '../api/index.js';
-import type { LimitsOverride } from '../contract/index.js';
+import type { FailedParent, LimitsOverride } from '../contract/index.js';
 import { isNamedLikeOutbox, outboxOf } from '../features/outbox/index.js';
 import { describeParked } from '../features/steps/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
 import { REDACTED } from '../jobs/index.js';
-import { type JobChange, onFailures, onSelected } from './bulk.js';
+import { adviceOn, type JobChange, onFailures, onSelected } from './bulk.js';
 import { FINAL, hidden } from './components.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';
 import type { DashboardAction } from './options.js';
@@ -58,7 +58,11 @@ function onJob(message: string, change: JobChange, verb?: Verb): Action['prepare
           ? 'Its batch or flow will fail, and jobs that depend on it may be skipped.'
           : null,
       question: async () => `${questionAbout(job, verb)} ${FINAL}`,
-      run: () => outcome(change(visit, job.id, { queue: job.queue }), message),
+      async run() {
+        const parents: FailedParent[] = [];
+        const done = await outcome(change(visit, job.id, { queue: job.queue }, parents), message);
+        return done + (await adviceOn(visit, parents));
+      },
     };
   };
 }
@@ -187,9 +191,10 @@ function setLimits({ site, params }: Visit, queue: string): Promise<void> {
   return site.admin.setLimits(queue, { ...limitsOf(concurrency, rate), ...perGroup });
 }
 
-const retry: JobChange = ({ site }, ...job) => site.admin.failed.retry(...job);
-const forget: JobChange = ({ site }, ...job) => site.admin.failed.forget(...job);
-const cancel: JobChange = ({ site }, ...job) => site.admin.cancel(...job);
+const retry: JobChange = ({ site }, id, place, parents) =>
+  site.admin.failed.retry(id, { ...place, onFailedParent: (parent) => parents.push(parent) });
+const forget: JobChange = ({ site }, id, place) => site.admin.failed.forget(id, place);
+const cancel: JobChange = ({ site }, id, place) => site.admin.cancel(id, place);
 const runNow: JobChange = ({ site }, id, place) => site.admin.reschedule(id, { delaySeconds: 0 }, place);
 
 export const ACTIONS = {

@@ -1,4 +1,6 @@
 import { type BulkOptions, explain, type ExplainedJob } from '../api/index.js';
+import type { FailedParent } from '../contract/index.js';
+import { describeFailedParent } from '../features/steps/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
 import { inOrderOfFailure } from '../queue/index.js';
@@ -8,8 +10,15 @@ import type { Params } from './html.js';
 import { type Change, Rejection, type Visit } from './visit.js';
 
 const MAX_SELECTED = 100;
+const MAX_LISTED_PARENTS = 10;
 
-export type JobChange = (visit: Visit, id: string, place: { queue: string }) => Promise<unknown>;
+/** A retry adds the failed parent of its job to `parents`. */
+export type JobChange = (
+  visit: Visit,
+  id: string,
+  place: { queue: string },
+  parents: FailedParent[],
+) => Promise<unknown>;
 type Method = 'retryMatching' | 'forgetMatching';
 
 /** Retries or deletes the failed jobs that the question counted. Its form has the time of each queue's last one. */
@@ -83,6 +92,7 @@ async function run(
   const { site, filter, params } = visit;
   const times = params['until']?.split(',');
   const sum = { done: 0, changed: 0, duplicates: 0, isComplete: true };
+  const parents: FailedParent[] = [];
   const reject = (error: unknown): never => {
     const { status, message } = visit.rejectionOf(error);
     throw new Rejection(
@@ -103,10 +113,21 @@ async function run(
     sum.changed += result.changed;
     sum.duplicates += result.duplicates;
     sum.isComplete &&= result.isComplete;
+    for (const parent of result.parents ?? []) parents.push(parent);
   }
   const skipped =
     sum.duplicates > 0 ? ` Skipped ${formatJobs(sum.duplicates)} whose unique key is in use.` : '';
-  return `${method === 'retryMatching' ? 'Retried' : 'Deleted'} ${formatJobs(sum.changed)}.${skipped}${sum.isComplete ? '' : ' More may match, so do it again.'}`;
+  return `${method === 'retryMatching' ? 'Retried' : 'Deleted'} ${formatJobs(sum.changed)}.${skipped}${sum.isComplete ? '' : ' More may match, so do it again.'}${await adviceOn(visit, parents)}`;
+}
+
+/** Continues a message with the parents that still need a retry. It names only those whose queues the user may view. */
+export async function adviceOn(visit: Visit, named: readonly FailedParent[]): Promise<string> {
+  if (named.length === 0) return '';
+  const parents = await visit.site.admin.failed.stillFailed(named);
+  const listed = (await visit.visible(visit.site, parents)).slice(0, MAX_LISTED_PARENTS);
+  const others = parents.length - listed.length;
+  const rest = `${formatJobs(others, listed.length > 0 ? 'more parent' : 'parent')} must be retried too.`;
+  return ['', ...listed.map(describeFailedParent), ...(others > 0 ? [rest] : [])].join(' ');
 }
 
 /** The checkboxes of a list have the names `job:<id>`, and their values are the queues. */
@@ -148,16 +169,17 @@ export function onSelected(
         `${verb} ${formatJobs(jobs.length, 'selected')}: ${[...new Set(jobs.map(nameOf))].join(', ')}?`,
       async run() {
         let changed = 0;
+        const parents: FailedParent[] = [];
         const sorted = verb === 'Retry' ? await inOrderOfFailure(site.connection.backend, jobs) : jobs;
         for (const { id, queue } of sorted) {
-          const result = await change(visit, id, { queue });
+          const result = await change(visit, id, { queue }, parents);
           if (result === true || result === 'retried') changed += 1;
         }
         const rest =
           changed < selected.length
             ? ' The others are gone, in another state, or blocked by their unique key.'
             : '';
-        return `Changed ${changed} of ${formatJobs(selected.length)}.${rest}`;
+        return `Changed ${changed} of ${formatJobs(selected.length)}.${rest}${await adviceOn(visit, parents)}`;
       },
     };
   };

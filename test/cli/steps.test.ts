@@ -1,7 +1,7 @@
 // @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Site } from '../features/steps/support.js';
-import { owingJob, rejectWakeUp } from '../support/stuck-steps.js';
+import { failedFamily, owingJob, rejectWakeUp } from '../support/stuck-steps.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
 import { sqliteStore } from './support/sqlite-store.js';
@@ -145,4 +145,26 @@ test('an operator sees why the backend rejects a parked job', async () => {
   expect((await text('doctor')).out).toMatch(/problem.*Too large/);
   for (const line of [`job waiting --queue=${site.name}`, `job show --id=${job.id}`])
     expect((await text(line)).out).toContain('Too large');
+});
+
+test.for([
+  ['--id=CHILD', true],
+  ['--all --queue=children', true],
+  ['--error=Down --queue=children', true],
+  ['--id=CHILD,PARENT', false],
+  ['--all --queue=children,QUEUE', false],
+  ['--error=Down --queue=children,QUEUE', false],
+] as const)('failed retry %s names the parent of a child: %s', async ([flags, isNamed]) => {
+  const { site, json, text } = await start();
+  const line = async () => {
+    const { parent, child } = await failedFamily(site);
+    const filled = flags.replace('CHILD', child).replace('PARENT', parent).replace('QUEUE', site.name);
+    return [`failed retry ${filled}`, parent];
+  };
+  const [first, parent] = await line();
+  const { parents } = await json(first);
+  expect(parents).toEqual(isNamed ? [{ id: parent, name: 'Order', queue: site.name }] : undefined);
+  const [second, other] = await line();
+  const { out, code } = await text(second);
+  expect([code, out.includes(`--id=${other}`)]).toEqual([0, isNamed]);
 });

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Site } from '../features/steps/support.js';
 import { memoryServers } from '../support/feature-fixture.js';
-import { owingJob, rejectWakeUp } from '../support/stuck-steps.js';
+import { failedFamily, owingJob, rejectWakeUp } from '../support/stuck-steps.js';
 import { MARKUP, startDashboard } from './support.js';
 
 test('an operator sees a waiting job with its steps, and sends it a signal', async () => {
@@ -86,3 +86,28 @@ test('the overview and the queue page say why the backend rejects a parked job',
   for (const page of ['overview', 'queue'])
     expect(await open({ page, queue: site.name })).toContain('Too large');
 });
+
+test.for([
+  ['retry-job', true],
+  ['retry-jobs', true],
+  ['retry-failures', true],
+  ['retry-job', false],
+] as const)(
+  '%s reports the parent of a child, and names it if its queue is visible: %s',
+  async ([action, mayView]) => {
+    const site = new Site(await memoryServers());
+    const { parent, child } = await failedFamily(site);
+    const { get, post } = await startDashboard(
+      { allowAnonymous: true, authorize: (_, __, queue) => mayView || queue !== site.name },
+      { connections: { default: () => site.main.backend } },
+    );
+    const { location } = await post({
+      do: action,
+      id: child,
+      queue: 'children',
+      [`job:${child}`]: 'children',
+    });
+    const { text } = await get(location!);
+    expect([text.includes('parent job'), text.includes(parent)]).toEqual([true, mayView]);
+  },
+);

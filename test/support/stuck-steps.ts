@@ -1,5 +1,6 @@
 import { Steps } from '../../lib/features/steps/index.js';
 import type { Site } from '../features/steps/support.js';
+import { LabelledJob } from './worker/worker-fixture.js';
 
 /** Ends a job whose undo fails. A retry of the undo succeeds. */
 export async function owingJob(site: Site, end: 'failed' | 'cancelled', step = 'charge') {
@@ -22,4 +23,15 @@ export async function owingJob(site: Site, end: 'failed' | 'cancelled', step = '
 export async function rejectWakeUp(site: Site, id: string, rejection: string): Promise<void> {
   const waits = { until: Date.now() + 60_000, signals: [], children: [], steps: [], rejection };
   await site.main.connection.feature(Steps).parking.records.update(id, (run) => run && { ...run, waits });
+}
+
+/** Returns the ids of a failed job in the queue "children", and of the parent that it has failed. */
+export async function failedFamily(site: Site): Promise<{ parent: string; child: string }> {
+  site.code = (steps) => steps.job('child', new LabelledJob('child'), { queue: 'children' });
+  site.plain = () => Promise.reject(new Error('Down.'));
+  const parent = await site.push();
+  await site.drain();
+  const { childId } = (await parent.steps()).steps[0];
+  await site.work('children').then(() => site.drain());
+  return { parent: parent.id, child: childId };
 }

@@ -2,6 +2,7 @@ import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
 import {
   type FailedJobsBackend,
+  type FailedParent,
   MAX_FAILED_SCAN,
   mayHaveRecords,
   NAME,
@@ -78,6 +79,8 @@ export interface BulkResult {
   readonly changed: number;
   /** How many stay failed, because another job has their unique key. */
   readonly duplicates: number;
+  /** The failed parents of the retried jobs, which need a retry too. It is absent if there are none. */
+  readonly parents?: readonly FailedParent[];
   /** False if the signal aborted, or if RabbitMQ has more failed jobs than it can read. Call it again to continue. */
   readonly isComplete: boolean;
 }

@@ -8,6 +8,7 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { type KeyRule, Keys } from '../../features/keys/index.js';
+import { RetriedChildren, Steps } from '../../features/steps/index.js';
 import { Tracker, trackingFailedJobs, untilSettled } from '../../features/tracking/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { requestOf } from '../../queue/index.js';
@@ -113,8 +114,13 @@ async function requeue(binding: QueueBinding, backend: FailedJobsBackend, entry:
     () => hasSameEnd(binding, entry),
     (mayClear, { value }) => (mayClear ? { ...value, ...CLEARED, ...resets } : undefined),
   );
-  const withKeys = connection.feature(Keys).withKeys(backend, trackingFailedJobs(backend, tracker));
-  return isSame && (await withKeys.retryFailed(entry.nativeId, queue, serial)) === 'retried';
+  const children = new RetriedChildren(connection.feature(Steps));
+  const withKeys = connection
+    .feature(Keys)
+    .withKeys(backend, trackingFailedJobs(backend, tracker, children.add));
+  const isRetried = isSame && (await withKeys.retryFailed(entry.nativeId, queue, serial)) === 'retried';
+  await children.warn();
+  return isRetried;
 }
 
 /** Only its status is left of the job, so a new job takes over its id. The commit of that job deletes the status. */

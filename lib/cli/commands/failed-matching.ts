@@ -1,4 +1,5 @@
 import {
+  type FailedJobs,
   type FailureSummary,
   hasTerms,
   type JobFilter,
@@ -6,7 +7,8 @@ import {
   QueueAdmin,
   retrySummary,
 } from '../../api/index.js';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { type FailedParent, QueueConfigurationException } from '../../contract/index.js';
+import { describeFailedParent } from '../../features/steps/index.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
 import { errorText } from '../../queue/index.js';
 import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
@@ -15,6 +17,8 @@ import { Progress } from '../progress.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatJobs, formatTable, secondsSince, UNKNOWN } from '../terminal.js';
 import { explainEmpty, explainFilter, ONLY_OLDEST } from '../unsearched.js';
+
+const MAX_LISTED_PARENTS = 20;
 
 export const DRY_RUN = { ...SWITCH, flag: 'dry-run', summary: 'Only count the selected jobs.' };
 
@@ -90,6 +94,25 @@ export const summaryCommand = command({
   },
 });
 
+/** Prints the command for each parent that still needs a retry, and returns the field for the JSON output. */
+export async function reportParents(
+  failed: FailedJobs,
+  named: readonly FailedParent[],
+  { terminal }: CommandContext,
+): Promise<{ parents?: readonly FailedParent[] }> {
+  const parents = await failed.stillFailed(named);
+  for (const parent of parents.slice(0, MAX_LISTED_PARENTS))
+    terminal.print(
+      `${describeFailedParent(parent)} Run: failed retry --queue=${parent.queue} --id=${parent.id}`,
+    );
+  const rest = parents.slice(MAX_LISTED_PARENTS);
+  for (const [queue, { length }] of Map.groupBy(rest, (parent) => parent.queue))
+    terminal.print(
+      `${formatJobs(length, 'more parent')} in the queue "${queue}" must be retried too. See: failed list --queue=${queue}`,
+    );
+  return parents.length > 0 ? { parents } : {};
+}
+
 interface Selection {
   readonly queues: readonly string[] | undefined;
   readonly filter: JobFilter;
@@ -108,6 +131,7 @@ export async function changeMatching(
   const { failed } = new QueueAdmin(queue);
   assertQueueNamed(queue, queues);
   const total = { matched: 0, changed: 0, duplicates: 0, isComplete: true };
+  const named: FailedParent[] = [];
   for (const name of queues ?? [undefined]) {
     let progress: Progress | undefined;
     const onProgress = (done: number, of: number): void =>
@@ -118,16 +142,22 @@ export async function changeMatching(
     );
     for (const key of ['matched', 'changed', 'duplicates'] as const) total[key] += result[key];
     total.isComplete &&= result.isComplete;
+    for (const parent of result.parents ?? []) named.push(parent);
   }
   explainFilter(context, filter);
   if (!total.isComplete && !stop.aborted) terminal.addUnsearched([ONLY_OLDEST]);
   if (total.matched === 0) explainEmpty(context, 'failed', { queues });
   assertForced(force || dryRun, formatJobs(total.matched, 'failed'));
-  terminal.printJson({ connection: queue.name, dryRun, ...total });
   const [verb, done] = action === 'retry' ? ['retry', 'retried'] : ['delete', 'deleted'];
   terminal.print(
     dryRun ? `would ${verb} ${formatJobs(total.matched)}` : `${done} ${formatJobs(total.changed)}`,
   );
+  terminal.printJson({
+    connection: queue.name,
+    dryRun,
+    ...total,
+    ...(await reportParents(failed, named, context)),
+  });
   if (total.duplicates > 0)
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
   if (!total.isComplete && stop.aborted)

@@ -8,6 +8,7 @@ import {
   QueueAdmin,
 } from '../../api/index.js';
 import {
+  type FailedParent,
   hasDeadLetters,
   isNotSetUp,
   MAX_FAILED_SCAN,
@@ -41,6 +42,7 @@ import {
   changeMatching,
   DRY_RUN,
   noFailedJobs,
+  reportParents,
   summaryCommand,
 } from './failed-matching.js';
 
@@ -215,23 +217,26 @@ const retryCommand = command({
     const queue = await connections.open();
     const { failed } = new QueueAdmin(queue);
     assertQueueNamed(queue, queues);
+    const named: FailedParent[] = [];
     if (ids !== undefined) {
+      const onFailedParent = (parent: FailedParent): unknown => named.push(parent);
       const jobs: { id: string; outcome: RetryOutcome }[] = [];
       const selected = ids.map((id) => ({ id, queue: queues?.[0] }));
       for (const { id } of await inOrderOfFailure(queue.connection.backend, selected)) {
-        const outcome = await failed.retry(id, { queue: queues?.[0] });
+        const outcome = await failed.retry(id, { queue: queues?.[0], onFailedParent });
         jobs.push({ id, outcome });
         terminal.print(`${id}: ${RETRY_OUTCOMES[outcome]}`);
       }
       if (jobs.some(({ outcome }) => outcome === 'missing')) explainEmpty(context, 'failedById', { queues });
-      terminal.printJson({ jobs });
+      terminal.printJson({ jobs, ...(await reportParents(failed, named, context)) });
       return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
     }
     const total = { retried: 0, duplicates: 0 };
     const retry = async (name?: string): Promise<void> => {
-      const { retried, duplicates } = await failed.retryAll({ queue: name });
+      const { retried, duplicates, parents = [] } = await failed.retryAll({ queue: name });
       total.retried += retried;
       total.duplicates += duplicates;
+      for (const parent of parents) named.push(parent);
     };
     let isComplete = true;
     // Such a backend cannot say which queues have failed jobs, or how many.
@@ -241,8 +246,8 @@ const retryCommand = command({
       isComplete = await forEachQueue(queue, queues, context, retry, { owing });
     }
     if (total.retried + total.duplicates === 0) explainEmpty(context, 'failed', { queues });
-    terminal.printJson(total);
     terminal.print(`retried ${formatJobs(total.retried)}`);
+    terminal.printJson({ ...total, ...(await reportParents(failed, named, context)) });
     if (total.duplicates === 0) return isComplete ? 0 : 1;
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
     return 1;

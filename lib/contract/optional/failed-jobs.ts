@@ -47,6 +47,16 @@ export type RetryOutcome = 'retried' | 'missing' | 'duplicate';
 export interface RetryAllResult {
   readonly retried: number;
   readonly duplicates: number;
+  /** The failed parents of the retried jobs, which need a retry too. It is absent if there are none. A backend does not set it. */
+  readonly parents?: readonly FailedParent[];
+}
+
+/** A job with steps that has failed because of a child, and stays failed after a retry of that child. */
+export interface FailedParent {
+  readonly id: string;
+  /** The job's name, or null if that is no longer stored. */
+  readonly name: string | null;
+  readonly queue: string;
 }
 
 /** The most failed jobs that a backend reads when `failedJobs` is `scan`. */

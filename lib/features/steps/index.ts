@@ -1,3 +1,4 @@
+export { describeFailedParent, RetriedChildren, stillFailed } from './failed-parents.js';
 export { runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';

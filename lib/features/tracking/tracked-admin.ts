@@ -39,6 +39,9 @@ export type FailedJobChanges = Pick<
   flushOne?: FailedJobsBackend['forgetFailed'];
 };
 
+/** Learns of each child job that is back in its queue. */
+export type OnRetried = (body: JobBody) => void;
+
 // What an operator does to stored jobs must show in their status. A job is deleted only after its record says so, and is
 // marked as waiting only after it is back in its queue. So a crash in between never leaves a record waiting for nothing.
 
@@ -82,7 +85,11 @@ function isAlone({ chain, batch, parent, steps }: JobBody): boolean {
 }
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
-export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
+export function trackingFailedJobs(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  onRetried?: OnRetried,
+): FailedJobChanges {
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
       if (before !== null && failedAt >= before) return [];
@@ -115,10 +122,12 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       const { job, settled } = await findForRetry(backend, tracker, { id, queue, found });
       const markWaiting = job && (await prepareRetry(tracker, job, serial, settled));
       const outcome = await backend.retryFailed(id, queue, serial);
-      if (outcome === 'retried') await markWaiting?.();
+      if (outcome !== 'retried') return outcome;
+      await markWaiting?.();
+      if (job?.body.parent) onRetried?.(job.body);
       return outcome;
     },
-    retryAllFailed: (queue) => retryAllTracked(backend, tracker, queue),
+    retryAllFailed: (queue) => retryAllTracked(backend, tracker, queue, onRetried),
     forgetFailed: (id, queue) => forgetOne(id, queue, false),
     flushOne: (id, queue) => forgetOne(id, queue, true),
     flushFailed: (queue) => flush(queue, null, () => backend.flushFailed(queue)),
@@ -165,9 +174,15 @@ export async function findOnceSettled(
   return backend.findFailed(id, queue);
 }
 
-async function retryAllTracked(backend: FailedJobsBackend, tracker: Tracker, queue: string | undefined) {
+async function retryAllTracked(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  queue: string | undefined,
+  onRetried: OnRetried | undefined,
+) {
   const retries = await mapFailed(backend, queue, async (job, { id }) => ({
     id,
+    child: job.body.parent && job.body,
     isUnique: job.header.uniqueKey !== null,
     markWaiting: await prepareRetry(tracker, job),
   }));
@@ -179,12 +194,14 @@ async function retryAllTracked(backend: FailedJobsBackend, tracker: Tracker, que
     named += 1;
   });
   await Promise.all(
-    retries.map(async ({ id, isUnique, markWaiting }) => {
+    retries.map(async ({ id, child, isUnique, markWaiting }) => {
       const staysFailed =
         named === result.retried
           ? missed.has(id)
           : isUnique && result.duplicates > 0 && (await backend.findFailed(id, queue)) !== null;
-      if (!staysFailed) await markWaiting?.();
+      if (staysFailed) return;
+      await markWaiting?.();
+      if (child) onRetried?.(child);
     }),
   );
   return result;
