@@ -43,7 +43,11 @@ const ON_JOB = {
       ? handle.reschedule({ delaySeconds: seconds })
       : admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE);
   },
-  retry: ({ admin, job }) => admin.failed.retry(job.id, { queue: job.plan.options.queue ?? 'default' }),
+  retry: ({ admin, job, action }) =>
+    admin.failed.retry(job.id, {
+      queue: job.plan.options.queue ?? 'default',
+      onFailedParent: ({ id }) => (action.parents = [id]),
+    }),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
   forgetSteps: ({ admin, job }) => admin.steps.forget(job.id),
   forget: ({ admin, job }) => admin.failed.forget(job.id, QUEUE),

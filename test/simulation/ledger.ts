@@ -15,6 +15,8 @@ export interface Action {
   job?: Job;
   reply?: any;
   hasThrown?: true;
+  /** The ids of the failed parents that a retry has named. */
+  parents?: string[];
   /** The data of a signal. */
   signal?: string;
   /** Only for the creation of a batch or flow: its last known status. */

@@ -14,6 +14,8 @@ const TAGS = {
 };
 
 export class Observer {
+  readonly #givenIds = new Set<string>();
+
   constructor(
     private readonly ledger: Ledger,
     readonly client: QueueClient,
@@ -32,11 +34,13 @@ export class Observer {
           this.ledger.note(`the ${action.type} of ${action.event.jobs[0].name} is ${status.state}`);
         }
         if (status) this.#compareCounts(action, status);
+        if (status && action.type === 'flow') await this.#readFlowIds(action);
         if (status)
           action.batch = { ...status, hasFailed: action.batch.hasFailed || status.state === 'failed' };
       });
     await Promise.all([
       ...jobs.map((job) => this.#readStatus(job)),
+      ...jobs.map((job) => this.#readChildIds(job)),
       isToQueue && this.ledger.keepsFailedJobs && this.#readFailedJobs(),
       (request === undefined || request.includes(OWING)) && this.#readDebts(),
       ...batches,
@@ -86,6 +90,28 @@ export class Observer {
     ledger.tag([state, ledger.settings.history && 'short-history'], job);
     if (state === 'failed') this.#onFailure(job);
     if (state !== 'running') ledger.onMoment(job, state === 'waiting' ? state : 'outcome');
+  }
+
+  async #readChildIds({ id, plan }: Job) {
+    if (!plan.steps?.some(({ child }) => child)) return;
+    const timeline = await this.client.queue.job(id).steps();
+    for (const { childId, state } of timeline?.steps ?? [])
+      if (childId && state === 'waiting') await this.#expectKnown(childId, `A child of ${plan.name}`);
+  }
+
+  /** The jobs with dependencies are always tracked, and their ids come last. */
+  async #readFlowIds({ event: { jobs }, reply }: Action) {
+    const roots = jobs.filter(({ options }) => !jobs.some(({ name }) => options.after?.includes(name)));
+    for (const id of reply.slice(roots.length))
+      if (!this.ledger.withId(id)[0]?.hasStatus) await this.#expectKnown(id, `A job after ${roots[0].name}`);
+  }
+
+  /** Only the first sight of an id counts, because its retention may have ended by a later one. */
+  async #expectKnown(id: string, title: string) {
+    if (this.#givenIds.has(id)) return;
+    this.#givenIds.add(id);
+    if ((await this.client.queue.job(id).status()) === null)
+      this.ledger.report(broken`unknown-id: ${title} has no status, although its id was given out.`);
   }
 
   async #readDebts() {

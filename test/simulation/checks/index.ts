@@ -10,7 +10,7 @@ import { duplicatesHaveHolders, keysAreExact, keysHaveOneOwner, lastPushesRun } 
 import { groupsKeepOrder, limitsHold, pausesHold } from './limits.js';
 import { limitsLetJobsStart, progressIsPrompt } from './promptness.js';
 import { workersKeepOwnJobs } from './own-jobs.js';
-import { callsReturn, repliesAreTrue } from './replies.js';
+import { callsReturn, repliesAreTrue, retriesNameParents } from './replies.js';
 import { dueTimesAreExact, schedulesFire } from './schedules.js';
 import { waitsEndRightly } from './signals.js';
 import { repliesAreExact, statusesAreExact } from './statuses.js';
@@ -28,7 +28,7 @@ export const GUARANTEES = {
   'Nothing is stranded':
     'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt',
   'Replies are true':
-    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal drill-failed',
+    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
   'One owner of a key':
     'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found burst-split',
   'A finished step stays finished':
@@ -65,6 +65,7 @@ const STRICT = [
   attemptsAreExact,
   statusesAreExact,
   repliesAreExact,
+  retriesNameParents,
   stepResultsAreExact,
   stoppedJobsRest,
   burstsAreExact,

@@ -140,6 +140,27 @@ export function* repliesAreTrue(ledger: Ledger) {
   }
 }
 
+/** It checks the parents whose only step is that child, since those have nothing to undo and cannot have gone on. */
+export function* retriesNameParents(ledger: Ledger) {
+  for (const action of ledger.actions.filter(({ type, reply }) => type === 'retry' && reply === 'retried')) {
+    const { job, at, endedAt, parents = [] } = action;
+    const staysFailed = (each: Job) => failureAt(each, at)?.endedAt > endedAt;
+    const [, parent, ...above] = job.ancestry;
+    const isOnlyStep = parent?.plan.steps.length === 1 && !parent.plan.steps[0].caught;
+    const isTouched = ledger.actions.some(
+      (other) =>
+        /^(retry|forget|flush)/.test(other.type) &&
+        other.job !== job &&
+        other.at <= endedAt &&
+        (other.job ?? parent) === parent,
+    );
+    if (isOnlyStep && above.length === 0 && staysFailed(parent) && !isTouched && !parents.includes(parent.id))
+      yield broken`parent-not-named: retry() of ${job} does not say that ${parent} stays failed.`;
+    if (parents.some((id) => !job.ancestry.some((each) => each !== job && each.id === id)))
+      yield broken`wrong-reply: retry() of ${job} names a job that is not its ancestor.`;
+  }
+}
+
 function isOutcome(ledger: Ledger, { job, reply, endedAt }: Action) {
   const state = { JobFailedException: 'failed', JobCancelledException: 'cancelled' }[reply];
   if (reply === 'UnknownJobException') return ledger.settings.history;

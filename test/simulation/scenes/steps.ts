@@ -142,6 +142,9 @@ export function families(scene: Scene) {
   const retried = push([cancelled]);
   scene.act('cancel', cancelled.child, scene.near(cancelled.child, 'start'));
   scene.act('retry', retried, scene.near(retried, 'failure'));
+  // An operator retries only the child that has failed this parent.
+  const failing = childAt(1, { does: ['fail'] });
+  scene.act('retry', failing.child, { ...scene.near(push([failing]), 'failure'), ...scene.within(500) });
 }
 
 /** A handler blocks its process between two steps, until another worker has taken its job. */
