@@ -40,8 +40,7 @@ const WAYS = Object.entries({
   async retry({ failed, id, leaf }) {
     const parents: unknown[] = [];
     const outcome = await failed.retry(id, { ...leaf, onFailedParent: (parent) => parents.push(parent) });
-    expect(outcome).toBe('retried');
-    return parents;
+    return outcome === 'retried' ? parents : outcome;
   },
   retryAll: async ({ failed, leaf }) => (await failed.retryAll(leaf)).parents ?? [],
   retryMatching: async ({ failed, leaf }) => (await failed.retryMatching(leaf)).parents ?? [],
