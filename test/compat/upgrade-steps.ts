@@ -44,4 +44,5 @@ export const UPGRADE_STEPS: readonly UpgradeStep[] = [
     step: 'Say whether a worker runs the @Cron methods. An error at its start replaces the warning.',
     removes: ['worker.runs-schedules'],
   },
+  { step: 'If a job waits for the same signal again after a timeout or a lost race, keep one wait open.' },
 ];

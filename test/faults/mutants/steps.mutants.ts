@@ -130,4 +130,19 @@ export const stepMutants: SourceMutants = {
     'true',
     test('tree', 'ships once after an undo if the retry begins with: all'),
   ),
+  'steps time out without closing the name of the signal': mutant(
+    'runner',
+    'this.#session.closeWaits(finished.map(({ wait }) => wait.step))',
+    'undefined',
+    test('late-signals', 'the reply is true, whenever a slow signal lands in the replay'),
+  ),
+  'steps accept a signal after its timeout': mutant('run-record', 'now < cutoffOf(run, name)', 'true', {
+    simulation: 'signal-lost',
+  }),
+  'steps show the id of a child before its push': mutant('timeline', '!(await hasStatus(childId))', 'false', {
+    simulation: 'unknown-id',
+  }),
+  'steps do not name the parent of a retried child': mutant('failed-parents', 'job !== null', 'false', {
+    simulation: 'parent-not-named',
+  }),
 };
