@@ -161,6 +161,7 @@ export class FailedJobs {
   readonly #records: WithRecords | undefined;
   readonly #viewer: Viewer;
 
+  /** @internal */
   constructor(
     backend: FailedJobsBackend,
     records?: WithRecords,

@@ -1,5 +1,4 @@
 import {
-  type FailedJobs,
   type FailureSummary,
   hasTerms,
   type JobFilter,
@@ -7,10 +6,10 @@ import {
   QueueAdmin,
   retrySummary,
 } from '../../api/index.js';
-import { type FailedParent, QueueConfigurationException } from '../../contract/index.js';
+import { type FailedParent, keepsFailedJobs, QueueConfigurationException } from '../../contract/index.js';
 import { describeFailedParent } from '../../features/steps/index.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
-import { errorText } from '../../queue/index.js';
+import { DEFAULT_CONNECTION, errorText } from '../../queue/index.js';
 import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
 import { CONNECTION, FILTER_OPTIONS, filterOf, queuesOption } from '../options.js';
 import { Progress } from '../progress.js';
@@ -96,20 +95,19 @@ export const summaryCommand = command({
 
 /** Prints the command for each parent that still needs a retry, and returns the field for the JSON output. */
 export async function reportParents(
-  failed: FailedJobs,
+  from: Queue,
   named: readonly FailedParent[],
   { terminal }: CommandContext,
 ): Promise<{ parents?: readonly FailedParent[] }> {
-  const parents = await failed.stillFailed(named);
-  for (const parent of parents.slice(0, MAX_LISTED_PARENTS))
-    terminal.print(
-      `${describeFailedParent(parent)} Run: failed retry --queue=${parent.queue} --id=${parent.id}`,
-    );
-  const rest = parents.slice(MAX_LISTED_PARENTS);
-  for (const [queue, { length }] of Map.groupBy(rest, (parent) => parent.queue))
-    terminal.print(
-      `${formatJobs(length, 'more parent')} in the queue "${queue}" must be retried too. See: failed list --queue=${queue}`,
-    );
+  const parents = await new QueueAdmin(from).failed.stillFailed(named);
+  const connection = from.name === DEFAULT_CONNECTION ? '' : ` --connection=${from.name}`;
+  const hasIds = keepsFailedJobs(from.connection.backend);
+  for (const parent of parents.slice(0, MAX_LISTED_PARENTS)) {
+    const flags = `${connection} --queue=${parent.queue} ${hasIds ? `--id=${parent.id}` : '--all'}`;
+    terminal.print(`${describeFailedParent(parent)} Run: npx kinetis-queue failed retry${flags}`);
+  }
+  for (const [queue, { length }] of Map.groupBy(parents.slice(MAX_LISTED_PARENTS), (parent) => parent.queue))
+    terminal.print(`${formatJobs(length, 'more parent')} in the queue "${queue}" must be retried too.`);
   return parents.length > 0 ? { parents } : {};
 }
 
@@ -156,7 +154,7 @@ export async function changeMatching(
     connection: queue.name,
     dryRun,
     ...total,
-    ...(await reportParents(failed, named, context)),
+    ...(await reportParents(queue, named, context)),
   });
   if (total.duplicates > 0)
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);

@@ -228,7 +228,7 @@ const retryCommand = command({
         terminal.print(`${id}: ${RETRY_OUTCOMES[outcome]}`);
       }
       if (jobs.some(({ outcome }) => outcome === 'missing')) explainEmpty(context, 'failedById', { queues });
-      terminal.printJson({ jobs, ...(await reportParents(failed, named, context)) });
+      terminal.printJson({ jobs, ...(await reportParents(queue, named, context)) });
       return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
     }
     const total = { retried: 0, duplicates: 0 };
@@ -247,7 +247,7 @@ const retryCommand = command({
     }
     if (total.retried + total.duplicates === 0) explainEmpty(context, 'failed', { queues });
     terminal.print(`retried ${formatJobs(total.retried)}`);
-    terminal.printJson({ ...total, ...(await reportParents(failed, named, context)) });
+    terminal.printJson({ ...total, ...(await reportParents(queue, named, context)) });
     if (total.duplicates === 0) return isComplete ? 0 : 1;
     terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
     return 1;
