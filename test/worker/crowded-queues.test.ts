@@ -3,6 +3,7 @@
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers/promises';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { memory } from '../../lib/backends/memory/memory.js';
 import { DeferJobException, type Settlement } from '../../lib/contract/index.js';
 import { Job } from '../../lib/jobs/index.js';
 import type { QueueWorker, WorkerOptions } from '../../lib/worker/index.js';
@@ -107,6 +108,20 @@ test.each(['unknown', 'newer', 'deferring'] as const)(
     expect(await within(200, () => fixture.begun.includes('own'))).toBe(true);
   },
 );
+
+test('a worker gets through the unknown jobs of a queue whose limit keeps its polls short', async () => {
+  const backend = memory({ limits: { high: { concurrency: 1 } } })({ warn() {} });
+  // The next poll overtakes the settlement, finds the queue at its limit, and waits.
+  for (const [name, ms] of Object.entries({ reserve: ROUND_TRIP_MS / 2, settle: ROUND_TRIP_MS * 1.5 })) {
+    const call = backend[name].bind(backend);
+    backend[name] = (...args) => pause(ms).then(() => call(...args));
+  }
+  const fixture = new WorkerFixture(backend);
+  const others = Array.from({ length: BACKLOG }, () => new OtherJob('other'));
+  await fixture.queue.pushMany([...others, new LabelledJob('own')], { queue: 'high' });
+  start(fixture, { queues: ['high'], concurrency: 10 });
+  expect(await within(200, () => fixture.begun.includes('own'))).toBe(true);
+});
 
 test('the owner of a backlog gets all its jobs soon after its return, and none has failed', async () => {
   const fixture = await crowded('unknown');

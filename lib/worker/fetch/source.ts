@@ -148,10 +148,10 @@ export class Source {
     for (const item of items) this.#context.start(item, requestedAt, free);
   }
 
-  /** Call with the number of jobs that a fetch has got. A limit can keep it short although the queue has more. */
-  noteFetched(count: number, wanted: number): void {
+  /** Call with the number of jobs that a fetch has got. A limit can make it short or make it wait, although the queue has more. */
+  noteFetched(count: number, wanted: number, hasWaited = false): void {
     const { connection, slots } = this.#context;
-    const isFull = count >= Math.min(wanted, connection.backend.deliveriesPerRequest ?? wanted);
+    const isFull = !hasWaited && count >= Math.min(wanted, connection.backend.deliveriesPerRequest ?? wanted);
     const isHeldBack =
       limitsOf(connection.settings.limits, this.name) !== undefined && count + slots.usedBy(this.name) > 0;
     connection.receiver.backlogs.note(this.name, isFull || isHeldBack);
