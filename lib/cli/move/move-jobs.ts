@@ -7,8 +7,9 @@ import {
   type Receipt,
   type ReservedItem,
   type Settlement,
+  type StoredJob,
 } from '../../contract/index.js';
-import { requeueOf, settleAll, splitBySize } from '../../queue/index.js';
+import { hasOrderedGroups, jobIn, requeueOf, settleAll, splitBySize } from '../../queue/index.js';
 import { BATCH_SIZE, listedPages } from '../transfer.js';
 import type { Destination, StoreResult } from './destination.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
@@ -40,7 +41,7 @@ export async function moveListed(
   const target = tally.processed + limit;
   const maxSkipped = state === 'ready' ? MAX_HELD : Infinity;
   const finish = async (
-    job: Pick<NewJob, 'id' | 'queue'>,
+    job: Pick<NewJob, 'id' | 'queue'> & Partial<Pick<NewJob, 'delaySeconds'>>,
     result: StoreResult | SkipReason,
   ): Promise<void> => {
     if (result !== 'stored' && result !== 'already-there') {
@@ -48,7 +49,7 @@ export async function moveListed(
       tally.skip(result);
     } else if (await from.removeJob(job.queue, job.id)) {
       tally[result === 'stored' ? 'moved' : 'alreadyThere'] += 1;
-      if (result === 'stored' && state === 'delayed') tally.delayed += 1;
+      if (result === 'stored' && job.delaySeconds) tally.delayed += 1;
     } else {
       // A job with an expired lease is still listed as ready.
       skipped.add(job.id);
@@ -57,11 +58,12 @@ export async function moveListed(
       tally.mayRunTwice += 1;
     }
   };
+  const isOrdered = state === 'delayed' && (await hasOrderedGroups(from, tally.queue));
   for await (const page of listedPages(from, tally.queue, state)) {
     if (stop.aborted || tally.processed >= target || skipped.size >= maxSkipped) return;
     const toStore: NewJob[] = [];
     for (const stored of page.filter(({ id }) => !skipped.has(id))) {
-      const job = to.convert(stored, Math.max(0, ((stored.dueAt?.getTime() ?? 0) - Date.now()) / 1_000));
+      const job = to.convert(stored, delayOf(stored, isOrdered));
       if (typeof job === 'string') await finish(stored, job);
       else if (await to.has(job)) await finish(job, 'already-there');
       else toStore.push(job);
@@ -72,6 +74,16 @@ export async function moveListed(
     }
     onBatch();
   }
+}
+
+/**
+ * A job that has started holds its ordered group, but its copy holds nothing until it starts. So the copy gets no delay, or the
+ * jobs behind it would run first.
+ */
+function delayOf(stored: StoredJob, isOrdered: boolean): number {
+  const job = isOrdered ? jobIn(stored) : null;
+  if (job?.body.group !== undefined && job.header.attempts + job.header.deferrals > 0) return 0;
+  return Math.max(0, ((stored.dueAt?.getTime() ?? 0) - Date.now()) / 1_000);
 }
 
 /**

@@ -1,11 +1,14 @@
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { memory } from '../../../lib/index.js';
+import { sql } from '../../../lib/sql.js';
+import { testBackendContext } from '../../../lib/testing.js';
 import { BoardFixture } from '../../bull-board/support/board-fixture.js';
+import { sqliteStore } from '../../cli/support/sqlite-store.js';
 import { commandLine } from '../../cli/support/command-line.js';
 import { STORES } from '../../cli/support/stores.js';
 import { Pay, startDashboard } from '../../dashboard/support.js';
-import { eventually } from '../../support/eventually.js';
+import { eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
 import { failAll, ORDERED, orderedPlace, WITH_GROUPS } from '../../support/ordered-groups.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
@@ -48,6 +51,27 @@ describe.each(WITH_GROUPS)('the failed jobs of an ordered group on %s', (name) =
   });
 });
 
+describe.each(WITH_GROUPS)('the members of a batch in an ordered group on %s', (name) => {
+  it('keep their order when they are retried after their failed jobs were deleted', async () => {
+    const { fixture } = await open(name);
+    fixture.handler = async (_, { label }) => {
+      if (label === 'job 2') await fixture.admin.pauseGroup('default', 'a');
+      throw new Error('down');
+    };
+    const jobs = labels(3).map((label) => ({ job: new LabelledJob(label), group: 'a', maxAttempts: 1 }));
+    const batch = await fixture.queue.batch(jobs);
+    fixture.start();
+    await waitFor('the batch', async () => (await batch.status())?.failed === 3);
+    await waitFor('the failures', async () => (await fixture.queue.counts('default')).failed === 3);
+    await fixture.admin.failed.flush();
+    fixture.handler = () => undefined;
+    await batch.retry();
+    await fixture.admin.resumeGroup('default', 'a');
+    await eventually('the retries', () => fixture.begun.length === 6);
+    expect(fixture.begun.slice(3)).toEqual(labels(3));
+  });
+});
+
 describe('the failed jobs of an ordered group keep their order', { tags: ['no-server'] }, () => {
   it('when their batch is retried', async () => {
     const { fixture } = await open('memory');
@@ -55,7 +79,7 @@ describe('the failed jobs of an ordered group keep their order', { tags: ['no-se
     const jobs = labels(5).map((label) => ({ job: new LabelledJob(label), group: 'a', maxAttempts: 1 }));
     const batch = await fixture.queue.batch(jobs);
     fixture.start();
-    await eventually('the failures', async () => (await batch.status())?.failed === 5);
+    await waitFor('the failures', async () => (await batch.status())?.failed === 5);
     fixture.handler = () => undefined;
     await batch.retry();
     await eventually('the retries', () => fixture.begun.length === 10);
@@ -118,3 +142,21 @@ describe.each(STORES)('the CLI on %s', (_, openStore) => {
     expect(await failAll(target.backend)).toEqual([...waiting, ...retried]);
   });
 });
+
+it(
+  'moves a job that waits for its next attempt ahead of its ordered group',
+  { tags: ['no-server'] },
+  async () => {
+    const [source, target] = [await sqliteStore(), await sqliteStore('target')];
+    const connection = { driver: 'sqlite', file: source.env['DB_DATABASE'] } as const;
+    const backend = await sql({ connection, limits: { default: ORDERED } })(testBackendContext());
+    onTestFinished(() => backend.close());
+    const jobs = labels(3).map((label) => new LabelledJob(label));
+    const ids = await new WorkerFixture(backend).queue.pushMany(jobs, { group: 'a' });
+    const [{ receipt }] = await backend.reserve(['default'], 1);
+    await backend.settle([{ operation: 'release', receipt, changes: { attempts: 1 }, delaySeconds: 3_600 }]);
+    const env = { ...source.env, ...target.env, QUEUE_CONNECTIONS: 'default,target' };
+    await commandLine(['move', '--from=default', '--to=target', '--queue=default'], { env });
+    expect(await failAll(target.backend)).toEqual(ids);
+  },
+);

@@ -118,6 +118,7 @@ left join kinetis_queue_groups overrides on overrides.group_name = :queue and ov
 -- name: candidates
 -- Returns the groups whose turn is next, without those that have `concurrency` reserved jobs. 0 means no limit.
 -- first_seq, second_seq: the first two ready jobs. holder_seq, holder_due_at: the job that holds an ordered group.
+-- A copy of a failed job has its id, but has never started, so its serial is 0.
 -- ordered: 1 to find held_until, the end of a hold after a failure.
 select
   turns.group_name, turns.due_at, turns.turn, turns.full_at, turns.paused_until, turns.last_turn, turns.held_by,
@@ -139,7 +140,7 @@ select
   ) end as running,
   case when turns.held_by is not null then (
     select seq from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
-    where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name
+    where id = turns.held_by and jobs.queue = turns.queue and jobs.group_name = turns.group_name and serial <> 0
     limit 1
   ) end as holder_seq,
   case when turns.held_by is not null then (
