@@ -212,13 +212,13 @@ export class Records<Value> {
   end(
     ack: AckCommit | undefined,
     id: string,
-    change: (value: Value | null) => Value | null | undefined,
+    change: (value: Value | null, view: StateView) => Value | null | undefined,
     known?: RecordView<Value>,
   ): Awaitable<RecordView<Value>> {
     // A guess that leads to no write would never be checked.
     if (ack === undefined || known === undefined)
       return this.update(id, change, known?.record ? known : undefined);
-    const changed = change(known.value);
+    const changed = change(known.value, known);
     const value = changed === undefined ? known.value : changed;
     const write = this.replacementOf(id, known, value);
     const viewAt = (now: number) => ({

@@ -1,4 +1,5 @@
 import { onTestFinished } from 'vitest';
+import type { MemoryOptions } from '../../lib/backends/memory/memory.js';
 import { sleep } from '../../lib/internal/time.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import {
@@ -23,9 +24,13 @@ export function slow(ms: number, isSlow: (name: string, args: any[]) => boolean)
 }
 
 /** Memory servers with a lease of 10 seconds and a clock that can skip, and the processes that use them. */
-export async function openSite(capabilities: object = {}) {
+export async function openSite(capabilities: object = {}, options: MemoryOptions = {}) {
   let skippedMs = 0;
-  const servers = await memoryServers({ leaseSeconds: 10, clock: { now: () => Date.now() + skippedMs } });
+  const servers = await memoryServers({
+    leaseSeconds: 10,
+    clock: { now: () => Date.now() + skippedMs },
+    ...options,
+  });
   Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
   /** The labels of the jobs that started, in any process. */
   const runs: string[] = [];

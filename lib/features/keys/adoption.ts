@@ -8,6 +8,7 @@ import type { Intent, PendingPush } from './intent-record.js';
 import {
   adopted,
   compareOrders,
+  hasIdleWorker,
   hasNext,
   keepingSent,
   keyPlacesOf,
@@ -18,7 +19,14 @@ import {
   UNUSED_KEY,
 } from './key-record.js';
 import type { NextJobs } from './next-jobs.js';
-import { type Clash, clashAmong, type Contenders, type Holder, ownerOf } from './ownership.js';
+import {
+  type Clash,
+  clashAmong,
+  type Contenders,
+  type Holder,
+  isAboutToStart,
+  ownerOf,
+} from './ownership.js';
 
 export interface AdoptionParts {
   readonly connection: QueueConnection;
@@ -50,6 +58,30 @@ type Fate =
 
 /** Applies the intents of one key. They go oldest first, so only one whose transaction committed late can be overtaken. */
 export async function adoptInOrder(
+  parts: AdoptionParts,
+  pushes: readonly PendingPush[],
+  occasion: Occasion,
+): Promise<void> {
+  const count = (await placeOfSpared(parts, pushes, occasion)) + 1;
+  for (const part of [pushes.slice(0, count), pushes.slice(count)]) await adoptLatest(parts, part, occasion);
+}
+
+/** A placed job that may run before its replacements must enter the record before them. Returns -1 if there is none. */
+async function placeOfSpared(
+  { nextJobs, holders }: AdoptionParts,
+  pushes: readonly PendingPush[],
+  { delivered }: Occasion,
+): Promise<number> {
+  const [first, second] = pushes;
+  const fetched = pushes.findIndex(({ id }) => id === delivered?.id);
+  if (fetched >= 0 || !first?.isPlaced || second === undefined) return fetched;
+  const { value, now } = await nextJobs.records.read(first.key);
+  if (value === null || !hasIdleWorker(value, now)) return -1;
+  const waiting = await Promise.all(pushes.map(({ template }) => holders.waiting({ template, dueAt: 0 })));
+  return waiting.findIndex(isAboutToStart);
+}
+
+async function adoptLatest(
   parts: AdoptionParts,
   pushes: readonly PendingPush[],
   occasion: Occasion,

@@ -11,6 +11,7 @@ import {
   type NamedJob,
   type Verdict,
 } from '../../queue/index.js';
+import type { StateView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import {
   claimOf,
@@ -20,11 +21,13 @@ import {
   type HistoryLists,
   HistoryTrimmer,
   Outages,
+  replaced,
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import type { KeyParts } from './key-entries.js';
 import {
   hasNext,
+  isSparing,
   jobIdOf,
   keyGroupOf,
   keyPlacesOf,
@@ -37,7 +40,7 @@ import {
   postponedUntil,
   type SentJob,
   sentJobOf,
-  withEnd,
+  withEndInWorker,
 } from './key-record.js';
 import { clashAmong, isRetryOf, isRunning, needsStateStore, ownerOf, replaces, runOf } from './ownership.js';
 import { isPlacedMessage } from './placing.js';
@@ -136,10 +139,9 @@ export class KeyRuns implements Feature {
         ? undefined
         : await this.#noteInQueue(job, key, await intents.readKey(key)));
     const end = { state, keepSeconds: tracker.records.retentionOf(job) };
-    ENDED.set(
-      delivery,
-      await nextJobs.records.end(ack, key, (stored) => stored && withEnd(stored, job.id, end), known),
-    );
+    const ended = (stored: KeyRecord | null, { now }: StateView) =>
+      stored && withEndInWorker(stored, job.id, end, { hasStarted: delivery.hasStarted, now });
+    ENDED.set(delivery, await nextJobs.records.end(ack, key, ended, known));
   }
 
   /** A key remembers its last job only while the history can have it. */
@@ -167,7 +169,8 @@ export class KeyRuns implements Feature {
   }
 
   /** A job that is already being pushed has seen the key free, so it does not replace this one. */
-  async #ifReplaced(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
+  async #ifReplaced(delivery: HeldDelivery, key: string, view: KeyView): Promise<Verdict | undefined> {
+    const { job } = delivery;
     const next = view.value?.next;
     if (!next?.replaces || jobIdOf(next) === job.id || clashes(job.body, next.template.body))
       return undefined;
@@ -175,7 +178,10 @@ export class KeyRuns implements Feature {
     if (state === 'sending' || state === 'unconfirmed') return undefined;
     const { value } = await this.#parts.holders.readStatus(next.template.body.id);
     if (!replaces(next, value, Number(job.pushedAt))) return undefined;
-    return this.#giveWayToReplacement(job, key);
+    if (!goesFirst(delivery, view)) return this.#giveWayToReplacement(job, key);
+    // The push may have spared the job, which must still not be retried.
+    if (job.body.track !== undefined) await this.#parts.tracker.records.update(job.id, replaced);
+    return undefined;
   }
 
   /** The job that waits for the key is pushed after the settlement. */
@@ -209,7 +215,7 @@ export class KeyRuns implements Feature {
     const { connection, intents } = this.#parts;
     const applied = await intents.readKey(key, job);
     const isPlaced = isPlacedMessage(connection, job) && !delivery.isCompleted;
-    const refusal = isPlaced ? await this.#unlessPlacedHasKey(job, key, applied) : undefined;
+    const refusal = isPlaced ? await this.#unlessPlacedHasKey(delivery, key, applied) : undefined;
     if (refusal !== undefined) return refusal;
     const view = await this.#noteInQueue(job, key, applied);
     RECORD.set(delivery, view);
@@ -219,7 +225,7 @@ export class KeyRuns implements Feature {
     // The undos of a cancelled job wait only while another job of the key runs.
     if (claimOf(delivery)?.isForUndo) return this.#ifHeldInRecord(job, sent, { waitsForParked: false });
     return (
-      (await this.#ifReplaced(job, key, view)) ??
+      (await this.#ifReplaced(delivery, key, view)) ??
       (await this.#ifPostponed(job, sent, view.now)) ??
       // The backend gives out the key of a parked job, and a push of separate requests can miss that job in the record.
       (await this.#ifHeldInRecord(job, sent, { waitsForParked: keyPlacesOf(job).isInBackend })) ??
@@ -232,15 +238,24 @@ export class KeyRuns implements Feature {
    * A placed job can be delivered although it has lost to a later push, or before the jobs that it replaces are gone.
    * The record does not list one whose key was found to belong to another class.
    */
-  async #unlessPlacedHasKey(job: QueuedJob, key: string, view: KeyView): Promise<Verdict | undefined> {
+  async #unlessPlacedHasKey(
+    delivery: HeldDelivery,
+    key: string,
+    known: KeyView,
+  ): Promise<Verdict | undefined> {
+    const { job } = delivery;
+    let view = known;
     const { holders, nextJobs } = this.#parts;
     if (hasNext(view.value, job.id)) {
       await nextJobs.advance(key, view);
-      if ((await nextJobs.records.read(key)).value?.next)
+      view = await nextJobs.records.read(key);
+      if (hasNext(view.value, job.id))
         return this.#outages.requeue(new Error('This job replaces another job, which has not ended yet.'), 1);
     }
+    const isListed = sentJobOf(view.value, job.id) !== undefined;
+    if (isListed && goesFirst(delivery, view)) return undefined;
     if ((await holders.readStatus(job.id)).value?.isReplaced) return discardAsReplaced(job);
-    if (sentJobOf(view.value, job.id) !== undefined) return undefined;
+    if (isListed) return undefined;
     const clash = clashAmong(job.body, await holders.contenders(key, view.value));
     return clash && failForClash(job, clash.job);
   }
@@ -295,6 +310,18 @@ export class KeyRuns implements Feature {
       ? this.#outages.requeue(new Error('Another job with the same unique key is still running.'))
       : undefined;
   }
+}
+
+/**
+ * Whether a job has its first run before the replacement that waits for it. That is so if the job is spared, or if the worker had
+ * claimed it before that push.
+ */
+function goesFirst(delivery: HeldDelivery, { value: state, now }: KeyView): boolean {
+  const { id, header } = delivery.job;
+  const claim = claimOf(delivery);
+  const isFirstRun = claim ? claim.firstClaimedAt !== undefined : header.attempts + header.deferrals === 0;
+  if (!isFirstRun || !state?.next?.replaces || hasNext(state, id)) return false;
+  return isSparing(state, now) || (state.replacement?.order[0] ?? 0) > (claim?.firstClaimedAt ?? Infinity);
 }
 
 function repeatsJob(action: Verdict['action']): boolean {

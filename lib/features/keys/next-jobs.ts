@@ -38,11 +38,13 @@ import { holderOf, type Holders } from './holders.js';
 import {
   advanced,
   blocked,
+  canStandIn,
   contended,
   handedOver,
   hasNext,
   isContended,
   isPlacedNext,
+  isSparing,
   jobIdOf,
   keepingSent,
   KEY_PREFIX,
@@ -61,6 +63,7 @@ import {
   sendBegun,
   sendRefused,
   sendRenewed,
+  sparing,
   UNUSED_KEY,
   withEnd,
   withNext,
@@ -71,6 +74,7 @@ import {
   type Clash,
   clashAmong,
   type Holder,
+  isAboutToStart,
   mayStillRun,
   ownerOf,
   pushTimeOf,
@@ -98,8 +102,11 @@ interface OfferOptions extends Pick<NewRecords, 'creates'> {
 /** `duplicate` names the job that has the key, or will have it. */
 export type KeyOutcome = StoreOutcome & { readonly holder?: Holder };
 
-/** Applies a transition if the record still has the same next job. Returns that job as it was before, or else null. */
-type UpdateNext = (transition: NextTransition) => Promise<{ next: NextJob; now: number } | null>;
+/** Applies a transition if the record still has the same next job. Returns that job as it was before, or else null. See `canStandIn()`. */
+type UpdateNext = (
+  transition: NextTransition,
+  mayStandIn?: boolean,
+) => Promise<{ next: NextJob; now: number } | null>;
 
 /** What keeps the next job from being pushed. */
 type Readiness = 'free' | 'blocked' | 'cancelled' | 'pushed' | { readonly clash: Clash };
@@ -195,10 +202,11 @@ export class NextJobs {
     const decide = (facts: Awaited<ReturnType<typeof gather>>, { value, now }: KeyView) => {
       if (facts === 'contend') return contended(value, now);
       if (typeof facts === 'string' || facts.state === undefined) return undefined;
-      const state = withNext(facts.state, offer, [now, pushedMs], now);
+      const offered = withNext(facts.state, offer, [now, pushedMs], now);
+      const state = facts.stored?.state === 'reserved' ? sparing(offered, now) : offered;
       return new WithEffects(state, {
         creates,
-        completion: () => this.#completionOf(key, state, facts.stored),
+        completion: () => this.#completionOf(key, state, facts.stored, now),
         // A job without steps takes its key in the backend alone, so the record's version does not show that.
         needsFreeKey: facts.isFree && (tries += 1) <= FREE_KEY_TRIES,
       });
@@ -243,11 +251,13 @@ export class NextJobs {
     key: string,
     state: KeyRecord,
     seen: StoredJob | null | undefined,
+    now: number,
   ): Promise<Completion<KeyRecord> | undefined> {
     const { next, replaced, sent } = state;
     const holders = this.#holders;
     if (next === null || replaced.length + sent.length > 0 || holders.areInStateStore) return undefined;
     const stored = next.replaces && seen === undefined ? await holders.storedWith(key) : seen;
+    if (stored && isSparing(state, now)) return undefined;
     const removal = stored ? await holders.removalOf(stored, next.template.body) : {};
     return removal && { ...removal, store: [newJobOf(next.template)], value: handedOver(state) };
   }
@@ -292,32 +302,42 @@ export class NextJobs {
     { report, tries = 3, isSeenFree = false }: Advance = {},
   ): Promise<StoreOutcome | void> {
     let view = this.records.viewOf(known);
-    const { value: state } = view;
-    if (state === null || (state.next === null && state.replaced.length === 0)) return;
-    const update: UpdateNext = async (transition) => {
+    if (view.value === null || (view.value.next === null && view.value.replaced.length === 0)) return;
+    const spares = isSparing(view.value, view.now);
+    const spared = spares ? await this.#unstartedAmong(view.value.replaced) : undefined;
+    let state: KeyRecord = { ...view.value, replaced: view.value.replaced.filter((job) => job !== spared) };
+    const update: UpdateNext = async (transition, mayStandIn = false) => {
+      const seenAs = ({ value, now }: KeyView): KeyRecord =>
+        mayStandIn && canStandIn(value, state, now) ? { ...state, next: value.next } : state;
       const decided = await this.records.decide(
         key,
-        ({ value, now }) => (hasNext(value, jobIdOf(state.next)) ? { next: value.next, now } : null),
-        (_, { value, now }) => advanced(value, state, transition, now),
+        (latest) => ({ ...latest, seen: seenAs(latest) }),
+        ({ seen }, { value, now }) => advanced(value, seen, transition, now),
         view,
       );
-      view = decided.view;
-      return decided.facts;
+      const { seen, value, now } = decided.facts;
+      [view, state] = [decided.view, seen];
+      return hasNext(value, jobIdOf(seen.next)) ? { next: value.next, now } : null;
     };
     this.blocked.delete(key);
     await Promise.all(state.replaced.map((each) => this.cancel(each)));
-    const readiness = state.next && (await this.#prepare(key, state, state.next, isSeenFree));
+    const readiness = spared
+      ? 'blocked'
+      : state.next && (await this.#prepare(key, state, state.next, { isSeenFree, spares }));
     if (readiness === 'free') {
-      const outcome = await this.#send(update, report);
-      return outcome?.status === 'duplicate' && tries > 1
-        ? this.advance(key, view, { report, tries: tries - 1 })
-        : outcome;
+      const { next } = state;
+      const outcome = await this.#send(key, update, report);
+      if (outcome?.status === 'duplicate' && tries > 1)
+        return this.advance(key, view, { report, tries: tries - 1 });
+      // The rejection of a job that stood in is not that of the caller's job.
+      return jobIdOf(state.next) === jobIdOf(next) ? outcome : undefined;
     }
     if (readiness === 'cancelled') {
-      await update((current) =>
+      const before = await update((current) =>
         nextCancelled(current, this.#tracker.records.retentionOf(current.next.template)),
       );
-      return this.advance(key, view, { report });
+      // A later push advances its own job. Following a stream of them would keep a worker's slot for ever.
+      return before === null ? undefined : this.advance(key, view, { report });
     }
     if (state.next && readiness && typeof readiness === 'object') {
       const error = await this.failForClash(state.next.template, readiness.clash, report);
@@ -331,8 +351,20 @@ export class NextJobs {
     } else await update(handedOver);
   }
 
-  /** Evicts the holders that are in the way of the next job. */
-  async #prepare(key: string, state: KeyRecord, next: NextJob, isSeenFree: boolean): Promise<Readiness> {
+  /** Returns the first of these jobs that was replaced on its way to the queue, and can still start. */
+  async #unstartedAmong(replaced: readonly NextJob[]): Promise<NextJob | undefined> {
+    for (const job of replaced.filter(mayBeInQueue))
+      if (isAboutToStart(await this.#holders.waiting(job))) return job;
+    return undefined;
+  }
+
+  /** Evicts the holders that are in the way of the next job. See `isSparing()` for `spares`. */
+  async #prepare(
+    key: string,
+    state: KeyRecord,
+    next: NextJob,
+    { isSeenFree, spares }: Record<'isSeenFree' | 'spares', boolean>,
+  ): Promise<Readiness> {
     const { body } = next.template;
     const { id } = body;
     const [{ value: own }, found] = await Promise.all([
@@ -342,8 +374,13 @@ export class NextJobs {
     // A slow caller may come after the job has run and left the history.
     if (own === null && !(await this.#isStillNext(key, id))) return 'pushed';
     await this.#repairRecordsOf(next, own);
+    const isSpared = (holder: Holder) =>
+      holder.id !== id && !clashes(body, holder.job) && isAboutToStart(holder);
+    if (spares && found.some(isSpared)) return 'blocked';
     if (isPlacedNext(state, id)) return this.#preparePlaced(key, next, own, found);
     if (own?.state === 'cancelled') {
+      // Only the job that has replaced this one can be pushed then.
+      if (found.length === 0 && !(await this.#isStillNext(key, id))) return 'free';
       if (!mayBeInQueue(next)) await this.#evictFor(key, next, own, found);
       return 'cancelled';
     }
@@ -434,9 +471,10 @@ export class NextJobs {
   }
 
   /** Pushes the next job, unless another process does or it is not due on a backend that could not reschedule it. */
-  async #send(update: UpdateNext, report?: Report): Promise<StoreOutcome | void> {
-    const before = await update((state, now) =>
-      sendBegun(state, this.#place, this.expiryOf(state.next), now),
+  async #send(key: string, update: UpdateNext, report?: Report): Promise<StoreOutcome | void> {
+    const before = await update(
+      (state, now) => sendBegun(state, this.#place, this.expiryOf(state.next), now),
+      true,
     );
     if (before === null) return;
     const { next, now } = before;
@@ -450,6 +488,11 @@ export class NextJobs {
     if (staysPending(outcome)) return outcome;
     const isStillNext = (await update(outcome.status === 'duplicate' ? sendRefused : handedOver)) !== null;
     if (isStillNext) return outcome;
+    // A job that was replaced on its way may be spared, and the next job would wait for it in vain.
+    if (outcome.status === 'duplicate') {
+      const { value: latest } = await this.records.read(key);
+      if (latest?.replaced.some((each) => jobIdOf(each) === id)) await this.cancel(next);
+    }
     // A job that was cancelled on its way would hold the key until it is due.
     const { value } = await this.#holders.readStatus(id);
     if (value?.state !== 'cancelled') return outcome;

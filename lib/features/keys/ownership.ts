@@ -88,6 +88,15 @@ export function isRunning({ status, stored }: Holder): boolean {
   return status ? claimLeftMs(status) > 0 : stored?.state === 'reserved';
 }
 
+/** Whether a job is ready for its first start, and no worker has claimed it. */
+export function isAboutToStart(holder: Holder): boolean {
+  const { status, stored, runAt } = holder;
+  const isNew = status
+    ? status.value?.state === 'waiting' && status.value.startedAt === undefined
+    : stored?.state === 'ready' && jobIn(stored)?.header.serial === 0;
+  return isNew && runAt === null && standingOf(holder) === 'live';
+}
+
 function hasMissedStart(holder: Holder): boolean {
   return holder.isTooLate === true && !isRunning(holder) && holder.status?.value?.startedAt === undefined;
 }

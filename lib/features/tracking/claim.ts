@@ -75,6 +75,8 @@ export class Claim implements RecordWatcher<StatusView> {
   isForUndo = false;
   /** The run that has claimed the job before this one. Its worker may still be writing. */
   predecessor: string | undefined;
+  /** The store's time of this claim, if the job had never started before. */
+  firstClaimedAt: number | undefined;
   /** What this run has written to `JobRecords.unsettled`. */
   copy: StatusView | undefined;
   /** What steps add to the record at the end of the run. */
@@ -127,6 +129,7 @@ export class Claim implements RecordWatcher<StatusView> {
     const { run } = fields;
     const value = claimedByReserve(this.#fresh(), fields);
     this.#view = { now, record: { name: this.job.id, version: run, value: '', updatedAt: now }, value };
+    if (this.job.attempts === 1) this.firstClaimedAt = now;
     this.#isDoubtful = performance.now() - requestedAt > POLL_MS || this.job.attempts !== 1;
     if (this.#isDoubtful) return false;
     this.#taken = value;
@@ -162,6 +165,7 @@ export class Claim implements RecordWatcher<StatusView> {
     );
     const { value: record } = (this.#view = view);
     if (facts.found?.run !== undefined && !this.owns(facts.found)) this.predecessor = facts.found.run;
+    if (facts.found?.startedAt === undefined) this.firstClaimedAt = view.now;
     this.isForUndo = this.owns(record) && isUndoing(record);
     if (!this.isForUndo && (!this.owns(record) || record?.state !== 'running')) return record;
     this.#taken = record;

@@ -40,6 +40,13 @@ export const simulationMutants: SourceMutants = {
     patches: patch('steps/children', "cancelled: 'keep'", "cancelled: 'replace'"),
     caughtBy: { simulation: 'child-repeated' },
   },
+  'a stream of replacements keeps an idle worker from a key': {
+    patches: patch('keys/key-record', 'sparedUntil: now + SPARED_MS', 'sparedUntil: undefined'),
+    caughtBy: {
+      file: 'test/features/keys/streams.test.ts',
+      tests: ['runs a key that is replaced every 20 ms through an outbox'],
+    },
+  },
   'a job starts next to a running job of its key': {
     patches: patch('keys/key-runs', 'owner ?? others.find(isRunning)', 'owner'),
     caughtBy: { simulation: 'overlap' },

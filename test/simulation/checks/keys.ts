@@ -1,4 +1,5 @@
 // One job has a key at a time, and a push is a duplicate exactly while one does.
+import { SPARED_MS } from '../../../lib/features/keys/key-record.js';
 import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
 import { isTracked } from '../plan.js';
 import { isOpen, mayBeRemoved, mayBeRetried, mayMissOwner } from './jobs.js';
@@ -54,10 +55,22 @@ export function* keysHaveOneOwner(ledger: Ledger) {
       .pushesOf(job.key)
       .filter(({ options }) => options.onDuplicate === 'replace')) {
       const isBetween = job.push.endedAt < push.at && push.endedAt < run.deliveredAt;
-      if (isBetween && !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1))
+      if (
+        isBetween &&
+        !mayBeSpared(ledger, job, run.at) &&
+        !ledger.wasHeldUp(push.process, push.at, push.endedAt, 1)
+      )
         yield broken`replaced-job-runs: ${job} starts after its replacement ${ledger.named(name)} was accepted.`;
     }
   }
+}
+
+/** Exception: a job has its first run although it was replaced, if a worker has just fetched another replaced job of its key. */
+function mayBeSpared(ledger: Ledger, job: Job, at: number) {
+  const wasJustFetched = (other: Job) =>
+    other.deliveries.some((each) => each.at <= at && at <= each.at + SPARED_MS + 2 * MOMENT_MS);
+  const others = ledger.jobs.filter((other) => other !== job && other.key === job.key);
+  return job.runs[0].at === at && others.some(wasJustFetched);
 }
 
 /** A replacement or a debounced push runs, unless one that is no older does. */

@@ -8,6 +8,7 @@ import { blockers, deploys, namesakes } from './deploys.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
 import { changingRows, inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
+import { streams } from './streams.js';
 
 export const DRILLS = {
   calendars,
@@ -28,6 +29,7 @@ export const DRILLS = {
   changingRows,
   clashes,
   crowds,
+  streams,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */
