@@ -104,6 +104,8 @@ export const NOT_RUN: Record<string, string[]> = {
     'unstore',
     'lockByKey',
   ],
+  'It takes the keys of one push on MySQL or MariaDB. server-query-plans.test.ts checks the plans that read a table.':
+    ['takeTurns', 'endTurns', 'keysBetween', 'findFenced', 'moveKeys', 'unstoreFenced'],
   'PostgreSQL does this within another statement.': ['groups/pick', 'state/findExpired'],
   'It searches a queue for the jobs that a failover has lost.': ['lua/scanIds'],
   'It runs only for several idle workers of one connection, and reads only sizes and first scores.': [

@@ -51,6 +51,9 @@ export interface JobColumns {
 }
 
 export interface NewJobColumns extends JobColumns {
+  readonly id: string;
+  readonly queue: string;
+  readonly uniqueKey: string | null;
   readonly body: string;
 }
 

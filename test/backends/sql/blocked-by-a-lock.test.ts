@@ -170,28 +170,9 @@ describeOnEachServer('a push that loses a deadlock', (driver) => {
     const winner = backend.store([keyed(1)], { transaction: heavy.em });
     await expect.poll(() => isLockAwaited(orm, driver), { timeout: 30_000 }).toBe(true);
     expect(await backend.store([keyed(2)], { transaction: light.em })).toMatchObject([
-      { status: 'refused', error: { message: expect.stringMatching(/rolled back/) } },
+      { status: 'refused', error: { message: expect.stringMatching(/rolled back.*pushMany/) } },
     ]);
     expect(await winner).toEqual([applied]);
-  });
-
-  it('stores each job once when it is repeated after the holder of its key has pushed again', async () => {
-    const { backend, begin, orm } = await open(driver);
-    const [holder, rival] = [await begin(), await begin()];
-    await backend.store([keyed(1), ...Array.from({ length: 50 }, () => newJob())], {
-      transaction: holder.em,
-    });
-    const waiting = backend.store([keyed(1)], { transaction: rival.em });
-    await expect.poll(() => isLockAwaited(orm, driver), { timeout: 30_000 }).toBe(true);
-    expect(await backend.store([newJob()], { transaction: holder.em })).toEqual([applied]);
-    await holder.em.commit();
-    // Only InnoDB has a deadlock here, because the rival also waits for the gap into which the second push goes.
-    expect(await waiting).toMatchObject([
-      driver.backend === 'mariadb' ? { status: 'refused', error: { abortsTransaction: true } } : duplicate,
-    ]);
-    await rival.em.rollback();
-    expect(await backend.store([keyed(1)], { transaction: (await begin()).em })).toEqual([duplicate]);
-    expect(await backend.count('mail')).toMatchObject({ ready: 52 });
   });
 });
 

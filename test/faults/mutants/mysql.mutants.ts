@@ -17,6 +17,16 @@ function caughtWhileHeld(...tests: [string, ...string[]]): SourceMutants[string]
 }
 
 export const mysqlMutants: SourceMutants = {
+  'mariadb lets the locks of a key reach its neighbours': {
+    patches: [
+      code('mysql-insert', 'const isFenced = read !== null', 'const isFenced = false && read !== null'),
+    ],
+    caughtBy: {
+      file: 'test/backends/sql/key-deadlocks.test.ts',
+      backend: 'mariadb',
+      tests: ['do not wait for each other with different keys, and delay no other push: repeatable read'],
+    },
+  },
   'mariadb ignores the token of an ack': {
     patches: [inJobs('remove', ' and token = :token', '')],
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),

@@ -86,6 +86,11 @@ const NEEDS_ROW_FORMAT = [1663, 1665, 1666];
 /** A column of an index is longer than the table's row format allows. */
 const KEY_TOO_LONG = [1071, 1709];
 
+/** Returns MySQL's error for a row that stays locked. A named lock that is taken causes none. */
+export function lockTimeout(message: string): Error {
+  return Object.assign(new Error(message), { errno: 1205, sqlState: 'HY000', code: 'ER_LOCK_WAIT_TIMEOUT' });
+}
+
 /** MariaDB reports a timeout or a deadlock under this number if it was waiting for the AUTO-INC lock of a table. */
 export const AUTOINC_READ_FAILED = 1467;
 

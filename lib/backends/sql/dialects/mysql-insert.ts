@@ -1,5 +1,5 @@
 import { areUniform, delayMsOf, type NewJob, UnserializableJobException } from '../../../contract/index.js';
-import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
+import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
 import {
   columnsOf,
   encodeStoredBody,
@@ -8,9 +8,11 @@ import {
   type JobColumns,
   type NewJobColumns,
 } from '../job-row.js';
-import { classifyMysql } from './driver-errors.js';
-import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
-import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';
+import { classifyMysql, isDuplicateKey, lockTimeout } from './driver-errors.js';
+import { canFence, FencedJobs, type FindJobs, type KeyedJob, mayFence } from './mysql-fences.js';
+import { keyOf, KeyTurns, type ReadUncommitted, without } from './mysql-key-turns.js';
+import { escapedBytesOf, type MysqlServer, type Packing, TEXTS } from './mysql-server.js';
+import type { CallersTransaction } from './sql-dialect.js';
 import { all, first, run, type Statement } from './statement.js';
 
 /** Skips a row whose unique key is held. It cannot assign `seq`: MySQL rejects that for a row of the same statement (1869). */
@@ -21,8 +23,6 @@ const WITHOUT_WAITING = '/*M! set statement innodb_lock_wait_timeout = 0 for */ 
 
 /** From this many jobs, reading the clock first costs less than computing the time in each row. */
 const MANY_JOBS = 50;
-
-const TEXTS: Packing<string> = { textOf: (text) => text, fixedBytes: 4 };
 
 const ROWS: Packing<NewJobColumns> = {
   textOf: ({ body, groupName }) => body + (groupName ?? ''),
@@ -36,8 +36,24 @@ const ROWS: Packing<NewJobColumns> = {
   },
 };
 
-function keyOf({ queue, header }: NewJob): string | null {
-  return uniqueKeyOf({ queue, unique_key: header.uniqueKey });
+type Identified = Pick<NewJobColumns, 'id' | 'queue' | 'uniqueKey'>;
+
+/** Returns the first row with each key. */
+function keyedAmong(rows: readonly Identified[]): KeyedJob[] {
+  const firsts = new Map<string, KeyedJob>();
+  for (const row of rows)
+    if (row.uniqueKey !== null) firsts.getOrInsert(keyOf(row as KeyedJob), row as KeyedJob);
+  return [...firsts.values()];
+}
+
+/** Keeps the rows without a key, and those of `keyed`. */
+function withOnlyKeyed<Row extends Identified>(rows: readonly Row[], keyed: readonly KeyedJob[]): Row[] {
+  const kept = new Set<object>(keyed);
+  return rows.filter((row) => row.uniqueKey === null || kept.has(row));
+}
+
+function idsOf(jobs: readonly KeyedJob[]): string[] {
+  return jobs.map(({ id }) => id);
 }
 
 function hasKey({ header }: NewJob): boolean {
@@ -72,12 +88,14 @@ function withRows(
 /** Stores jobs on MySQL and MariaDB, with many rows in each statement. */
 export class MysqlInserter {
   readonly #server: MysqlServer;
-  /** For each transaction of the application, the id of the job that it last pushed with each key. */
-  readonly #pushedBy = new WeakMap<object, Map<string | null, string>>();
+  readonly #turns: KeyTurns;
+  /** Whether each database user of the application has the permissions for fences. */
+  readonly #mayFence = new Map<unknown, boolean>();
   #mayReadKeys = true;
 
   constructor(server: MysqlServer) {
     this.#server = server;
+    this.#turns = new KeyTurns(server);
   }
 
   async insert(
@@ -102,52 +120,124 @@ export class MysqlInserter {
     const statement = this.#server.sql[insertOf(jobs)];
     const rows = jobs.map((job) => columnsOf(job));
     const chunks = await this.#server.split(session, rows, ROWS);
-    const hasKeys = jobs.some(hasKey);
     const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
-      for (const chunk of chunks) {
-        const keyed = chunk.filter(({ uniqueKey }) => uniqueKey !== null);
-        if (keyed.length > 0) await this.#failIfKeyIsLocked(session, keyed);
-        const { text, values } = withRows(statement, chunk);
-        await session.run(WITHOUT_WAITING + text + (hasKeys ? UNLESS_HELD : ''), values);
-        // No other connection sees these rows before the commit, so the rows that exist now are those that were stored.
-        const ids = keyed.map(({ id }) => String(id));
-        for (const id of await this.#existing(session, ids)) keyedIds.add(id);
-      }
+      for (const chunk of chunks)
+        for (const id of await this.#storeChunk(session, statement, chunk)) keyedIds.add(id);
       return keyedIds;
     };
-    return chunks.length === 1 && !hasKeys ? storeChunks() : session.atomically(storeChunks);
+    return chunks.length === 1 && !jobs.some(hasKey) ? storeChunks() : session.atomically(storeChunks);
+  }
+
+  async #storeChunk(
+    session: SqlSession,
+    statement: Statement,
+    chunk: readonly NewJobColumns[],
+  ): Promise<unknown[]> {
+    const insert = (rows: readonly NewJobColumns[], tail = ''): Promise<number> => {
+      const { text, values } = withRows(statement, rows);
+      return session.run(WITHOUT_WAITING + text + tail, values);
+    };
+    const keyed = keyedAmong(chunk);
+    if (keyed.length === 0) return insert(chunk).then(() => []);
+    const unlessHeld = async (): Promise<unknown[]> => {
+      await insert(chunk, UNLESS_HELD);
+      // No other connection sees these rows before the commit, so the rows that exist now are those that were stored.
+      return this.#existing(session, idsOf(keyed));
+    };
+    if (!this.#mayReadKeys || (await this.#server.isMariadb(session))) return unlessHeld();
+    // An insert on MySQL waits for at least a second, and could deadlock with the application's transaction meanwhile. It meets
+    // no lock if it has the turn of each key, and if it lacks `on duplicate key`, which locks the next entry of the index too.
+    return this.#turns.during(session, keyed, async (hasTurn) => {
+      if (!hasTurn) throw lockTimeout('Another push is taking one of the unique keys.');
+      const holders = await this.#lockHolders(session, keyed);
+      if (holders === null) return unlessHeld();
+      const free = without(keyed, holders);
+      const rows = withOnlyKeyed(chunk, free);
+      try {
+        if (rows.length > 0) await insert(rows);
+      } catch (error) {
+        // A retry of a failed job takes its key without a turn.
+        if (isDuplicateKey(error)) return unlessHeld();
+        throw error;
+      }
+      // An earlier call may have stored the same job.
+      return [...idsOf(free), ...holders.map(({ id }) => String(id))];
+    });
   }
 
   /** The same in the application's transaction, where an insert waits for a lock as long as that session does. */
-  async #storeFor(
+  #storeFor(
     caller: CallersTransaction,
     session: SqlSession,
-    given: readonly NewJob[],
+    jobs: readonly NewJob[],
   ): Promise<ReadonlySet<unknown>> {
-    const jobs = await this.#withoutDuplicates(given, caller);
+    const rows = jobs.map((job) => ({ job, id: job.id, queue: job.queue, uniqueKey: job.header.uniqueKey }));
+    const keyed = keyedAmong(rows);
+    const store = (free: readonly KeyedJob[], read: ReadUncommitted | null) => {
+      const stored = withOnlyKeyed(rows, free).map(({ job }) => job);
+      return this.#write(caller, session, stored, { keyed: free, read });
+    };
+    return keyed.length === 0 ? store([], null) : this.#turns.take(caller, keyed, store);
+  }
+
+  async #write(
+    caller: CallersTransaction,
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    { keyed, read }: { readonly keyed: readonly KeyedJob[]; readonly read: ReadUncommitted | null },
+  ): Promise<ReadonlySet<unknown>> {
     if (jobs.length === 0) return new Set();
-    const { sql } = this.#server;
+    const isFenced = read !== null && (await this.#canFence(caller, session, keyed));
+    const fenced = isFenced ? new FencedJobs(session, this.#server, keyed) : null;
     const statement = await this.#insertFor(session, jobs);
-    const rows = jobs.map((job) => columnsOf(job, encodeStoredBody(job.body, caller)));
+    const rows = jobs.map((job): NewJobColumns => {
+      const columns = columnsOf(job, encodeStoredBody(job.body, caller));
+      const { uniqueKey } = job.header;
+      return fenced && uniqueKey !== null
+        ? { ...columns, uniqueKey: fenced.lowerFenceOf(uniqueKey) }
+        : columns;
+    });
     const chunks = await this.#server.split(session, rows, ROWS);
-    const keyed = jobs.filter(hasKey);
     const written: string[] = [];
+    // Under serializable, a read in the caller's transaction would lock the gap into which every new job goes. But only that
+    // transaction knows for certain that one of its rows is missing.
+    const found = async (find: FindJobs): Promise<ReadonlySet<string>> => {
+      const seen = new Set(await read?.((own) => find(own, keyed)).catch(() => []));
+      const unseen = keyed.filter(({ id }) => !seen.has(id));
+      return seen.union(new Set(await find(session, unseen)));
+    };
     const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
       for (const chunk of chunks) {
         const { text, values } = withRows(statement, chunk);
-        await session.run(text + (keyed.length > 0 ? UNLESS_HELD : ''), values);
+        await session.run(text + (keyed.length > 0 && !fenced ? UNLESS_HELD : ''), values);
         for (const { id } of chunk) written.push(String(id));
       }
-      // Under serializable, a read in the caller's transaction would lock the gap into which every new job goes.
-      const holders = await this.#holders(caller, keyed, 'uncommitted');
-      const unknown = keyed.flatMap((job) => (holders.has(keyOf(job)) ? [] : job.id));
-      return new Set([...holders.values(), ...(await this.#existing(session, unknown))]);
+      if (fenced === null) return found((reader, some) => this.#existing(reader, idsOf(some)));
+      await found(fenced.findInserted);
+      await fenced.moveToKeys();
+      const holders = await found(fenced.findHolders);
+      await fenced.remove(keyed.filter(({ id }) => !holders.has(id)));
+      return holders;
     };
     const undo = async (): Promise<void> => {
-      for (const ids of await this.#server.split(session, written, TEXTS))
-        await run(session, sql.unstore, { ids });
+      // The failure may be a permission that was revoked.
+      this.#mayFence.delete(caller.user);
+      const removed = await fenced?.remove();
+      const left = written.filter((id) => !removed?.has(id));
+      for (const ids of left.length === 0 ? [] : await this.#server.split(session, left, TEXTS))
+        await run(session, this.#server.sql.unstore, { ids });
     };
     return caller.allOrNothing(storeChunks, { writes: chunks.length, undo });
+  }
+
+  async #canFence(
+    { user }: CallersTransaction,
+    session: SqlSession,
+    keyed: readonly KeyedJob[],
+  ): Promise<boolean> {
+    if (keyed.length === 0 || !keyed.every(({ uniqueKey }) => canFence(uniqueKey))) return false;
+    if (!this.#mayFence.has(user)) this.#mayFence.set(user, await mayFence(session, this.#server));
+    return this.#mayFence.get(user) === true;
   }
 
   async #insertFor(session: SqlSession, jobs: readonly NewJob[]): Promise<Statement> {
@@ -163,7 +253,14 @@ export class MysqlInserter {
     const { sql } = this.#server;
     const now = Number((await first(session, sql.now))?.['now']);
     const dueAt = now + delayMsOf(jobs[0].delaySeconds);
-    const rows = jobs.map(({ id, queue, body }) => ({ id, queue, dueAt, now, body: encodeStoredBody(body) }));
+    const rows = jobs.map(({ id, queue, body }) => ({
+      id,
+      queue,
+      uniqueKey: null,
+      dueAt,
+      now,
+      body: encodeStoredBody(body),
+    }));
     const chunks = await this.#server.split(session, rows, ROWS);
     // The times stay out of the text of a prepared statement, so that later pushes can reuse it.
     const prepared = withNumbers(sql.insertUniform, columnsOf(jobs[0]));
@@ -178,85 +275,24 @@ export class MysqlInserter {
     return chunks.length === 1 ? storeChunks() : session.atomically(storeChunks);
   }
 
-  async #existing(session: SqlSession, ids: readonly string[]): Promise<unknown[]> {
+  async #existing(session: SqlSession, ids: readonly string[]): Promise<string[]> {
     if (ids.length === 0) return [];
-    const found: unknown[] = [];
+    const found: string[] = [];
     for (const list of await this.#server.split(session, ids, TEXTS)) {
-      for (const row of await all(session, this.#server.sql.stored, { ids: list })) found.push(row['id']);
+      for (const row of await all(session, this.#server.sql.stored, { ids: list }))
+        found.push(String(row['id']));
     }
     return found;
   }
 
-  /** An insert on MySQL waits at least a second for a locked key, but a locking read can fail at once. */
-  async #failIfKeyIsLocked(session: SqlSession, rows: readonly NewJobColumns[]): Promise<void> {
-    if (!this.#mayReadKeys || (await this.#server.isMariadb(session))) return;
+  /** Fails at once if a key is locked. Returns null for a producer that may not read the keys. Its insert does the waiting. */
+  async #lockHolders(session: SqlSession, keyed: readonly KeyedJob[]): Promise<readonly SqlRow[] | null> {
     try {
-      const given = JSON.stringify(rows.map(({ queue, uniqueKey }) => [queue, uniqueKey]));
-      await all(session, this.#server.sql.lockKeys, { given });
+      return await all(session, this.#server.sql.lockKeys, { given: `[${keyed.map(keyOf).join(',')}]` });
     } catch (error) {
       if (classifyMysql(error) !== 'forbidden') throw error;
-      // A producer that may not read the keys can still push. Its insert does the waiting.
       this.#mayReadKeys = false;
+      return null;
     }
-  }
-
-  /**
-   * Leaves out the jobs that are certainly duplicates. When InnoDB rejects a duplicate, it locks the existing job and the
-   * gaps next to it, which would block unrelated pushes until the caller's transaction ends.
-   */
-  async #withoutDuplicates(jobs: readonly NewJob[], caller: CallersTransaction): Promise<readonly NewJob[]> {
-    const keyed = jobs.filter(hasKey);
-    if (keyed.length === 0) return jobs;
-    // The caller's snapshot may still show a job that has finished, so the keys are read on a connection of the queue.
-    const held = new Set((await this.#holders(caller, keyed, 'committed')).keys());
-
-    const pushed = this.#pushedBy.getOrInsert(caller.id, new Map());
-    // A rollback to a savepoint may have removed a job that this transaction pushed.
-    const earlier = keyed.filter((job) => pushed.has(keyOf(job)));
-    for (const [key, id] of await this.#holders(caller, earlier, 'uncommitted')) {
-      if (pushed.get(key) === id) held.add(key);
-    }
-
-    return jobs.filter((job) => {
-      const key = keyOf(job);
-      if (key === null) return true;
-      if (held.has(key)) return false;
-      held.add(key);
-      pushed.set(key, job.id);
-      return true;
-    });
-  }
-
-  /**
-   * Returns the id of the job that holds each of these jobs' keys. It reads without locks on a connection of the queue, and
-   * finds nothing if there is no connection or no permission.
-   */
-  async #holders(
-    caller: CallersTransaction,
-    jobs: readonly NewJob[],
-    level: 'committed' | 'uncommitted',
-  ): Promise<ReadonlyMap<string | null, string>> {
-    const holders = new Map<string | null, string>();
-    if (jobs.length === 0) return holders;
-    const { lockKeys } = this.#server.sql;
-    const withoutLocking = { ...lockKeys, sql: lockKeys.sql.replace(/\nfor update .*$/, '') };
-    const read = async (own: SqlSession): Promise<void> => {
-      const lists = await this.#server.split(
-        own,
-        [...new Set(jobs.flatMap((job) => keyOf(job) ?? []))],
-        TEXTS,
-      );
-      // This applies only to the next transaction.
-      if (level === 'uncommitted') await own.run('set transaction isolation level read uncommitted');
-      // A proxy that splits reads from writes sends a transaction to the primary.
-      await own.atomically(async () => {
-        for (const list of lists) {
-          const rows = await all(own, withoutLocking, { given: `[${list.join(',')}]` });
-          for (const row of rows) holders.set(uniqueKeyOf(row), String(row['id']));
-        }
-      });
-    };
-    await caller.outside(read).catch(() => undefined);
-    return holders;
   }
 }

@@ -29,6 +29,8 @@ export interface Packing<Entry> {
   readonly oversized?: ((entry: Entry, limitBytes: number, roomBytes: number) => Entry) | undefined;
 }
 
+export const TEXTS: Packing<string> = { textOf: (text) => text, fixedBytes: 4 };
+
 interface ServerFacts {
   readonly packetBytes: number;
   readonly isMariadb: boolean;
@@ -46,7 +48,10 @@ export function escapedBytesOf(text: string): number {
 export class MysqlServer {
   #known: ServerFacts | undefined;
 
-  constructor(readonly sql: NamedStatements<keyof typeof MYSQL_STATEMENTS>) {}
+  constructor(
+    readonly sql: NamedStatements<keyof typeof MYSQL_STATEMENTS>,
+    readonly schema: string | null,
+  ) {}
 
   async isMariadb(session: SqlSession): Promise<boolean> {
     return (this.#known ?? (await this.#read(session))).isMariadb;

@@ -10,8 +10,6 @@ export interface AdaptedTransaction {
   readonly statements: Statements;
   /** The same object for all statements that share a connection. */
   readonly connection: object;
-  /** An object that belongs to this transaction only, if the library has one. */
-  readonly id?: object | undefined;
   /** Absent if the library does not track it. The database is asked instead. */
   readonly isOpen?: (() => boolean) | undefined;
   /** Set if the library cannot send `savepoint`. */

@@ -191,12 +191,14 @@ async function runJoined<T>(
     hasJoined.add(dialect);
     const qualified = qualifierOf(dialect.tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
     const result = await work(sessionOf(checked.statements, qualified), dialect, {
-      id: transaction.id ?? {},
       server: checked.id,
+      connectionId: checked.connectionId,
+      user: checked.user,
       outside: (read) =>
         client.session(read, { acquireTimeoutMs: Math.min(client.acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
       asciiOnly: dialect.asciiOnly || checked.asciiOnly === true,
       isSerializable: checked.isSerializable === true,
+      survivesErrors: checked.readAborts === undefined,
       canRead: async (table) =>
         checked.canRead?.(qualified(tableName(dialect, table)), location?.role) ?? false,
       readAborts: async (table) => checked.readAborts?.(qualified(tableName(dialect, table))) ?? false,

@@ -1,4 +1,4 @@
-import { ServerRefused } from '../../../contract/index.js';
+import { InvalidQueueArgumentException, ServerRefused } from '../../../contract/index.js';
 import { AUTOINC_READ_FAILED } from '../dialects/driver-errors.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
@@ -16,6 +16,7 @@ const IS_OPEN = '/*M! , @@in_transaction or not @@autocommit as open */';
 /** Other databases skip the comments, so the statement does not abort a transaction of PostgreSQL. */
 const factsWith = (sample: string): string => `select 1 as one /*!,
   hex(concat_ws(' ', database(), @@hostname, @@port, @@datadir)) as id, @@session.sql_mode as modes,
+  connection_id() as connection, hex(current_user()) as account,
   @@session.unique_checks + 0 as checks, @@innodb_rollback_on_timeout + 0 as rollsback,
   hex('${ASCII_SAMPLE}') as bytes, hex(convert('${ASCII_SAMPLE}' using utf8mb4)) as plain,
   hex(convert('${sample}' using utf8mb4)) as sample */ ${IS_OPEN} limit 1`;
@@ -32,7 +33,7 @@ const LOCK_WAIT_TIMEOUT = 1205;
 const SAVEPOINT = 'savepoint kinetis_queue';
 
 /** Without unique checks, InnoDB may miss a duplicate key, and MariaDB may roll back the transaction after an error. */
-const CHECKED_INSERT = '/*M! set statement unique_checks = 1 for */ insert /*+ set_var(unique_checks = 1) */';
+const CHECKED_WRITE = '/*M! set statement unique_checks = 1 for */ $1 /*+ set_var(unique_checks = 1) */';
 
 const rolledBack = new WeakSet<object>();
 
@@ -72,6 +73,8 @@ export async function checkMysql(
 /** A statement that fails undoes itself, so only a push of several statements needs a savepoint. */
 class MysqlSession implements CheckedSession {
   readonly id: unknown;
+  readonly connectionId: string;
+  readonly user: unknown;
   readonly asciiOnly: boolean;
   readonly #raw: Statements;
   readonly #facts: SqlRow;
@@ -81,6 +84,8 @@ class MysqlSession implements CheckedSession {
 
   constructor(raw: Statements, facts: SqlRow, lacksSavepoints: boolean) {
     this.id = facts['id'];
+    this.connectionId = String(facts['connection']);
+    this.user = facts['account'];
     this.asciiOnly = facts['sample'] !== hexOf(UNICODE_SAMPLE);
     this.#raw = raw;
     this.#facts = facts;
@@ -89,7 +94,7 @@ class MysqlSession implements CheckedSession {
 
   readonly statements: Statements = {
     run: async (sql, values) => {
-      const text = Number(this.#facts['checks']) === 0 ? sql.replace(/^insert/, CHECKED_INSERT) : sql;
+      const text = Number(this.#facts['checks']) === 0 ? sql.replace(/^(insert|update)/, CHECKED_WRITE) : sql;
       // The word is reserved in MariaDB's sql_mode ORACLE.
       const changed = await this.#send('run', text.replaceAll(/\bbody\b/g, '`body`'), values);
       this.#written += 1;
@@ -122,7 +127,8 @@ class MysqlSession implements CheckedSession {
     try {
       return await work();
     } catch (error) {
-      if (this.#written === written || hasRolledBack(error)) throw error;
+      const hasEnded = hasRolledBack(error) || error instanceof InvalidQueueArgumentException;
+      if (this.#written === written || hasEnded) throw error;
       if (await this.#tryToUndo(others, undo).catch(() => false)) throw error;
       // Nothing else makes the commit fail. After a plain rollback, it would succeed without the application's writes.
       await this.#send('run', 'kill connection_id()').catch(() => undefined);

@@ -45,7 +45,6 @@ async function adaptMikroOrm(em: EntityManagerLike): Promise<AdaptedTransaction>
   return {
     statements,
     connection: context,
-    id: context,
     isOpen: () => isKyselyOpen(context),
     onCommit: (listener) => afterMikroOrmCommit(ormConnection as Committing, context, listener),
     ormConnection,
@@ -121,7 +120,6 @@ interface TypeOrmRepository {
   readonly manager: TypeOrmManager;
 }
 
-/** A query runner can run one transaction after another, so it is no `id`. */
 async function adaptTypeOrm(runner: QueryRunner | undefined): Promise<AdaptedTransaction> {
   const isOpen = (): boolean => runner?.isTransactionActive === true && !runner.isReleased;
   if (!isOpen()) throw notInTransaction();
@@ -141,7 +139,6 @@ async function adaptKnex(trx: Knex): Promise<AdaptedTransaction> {
   return {
     // The client of a transaction returns that transaction's connection, which must not be released.
     ...adaptClient(await trx.client.acquireConnection()),
-    id: trx.client,
     isOpen,
     onCommit: (listener) => void trx.executionPromise?.then(listener, () => undefined),
   };
@@ -160,7 +157,6 @@ function adaptSequelize(transaction: SequelizeTransaction): AdaptedTransaction {
     level === undefined || (level.finished === undefined && isOpen(level.parent));
   return {
     ...adaptClient(transaction.connection),
-    id: transaction,
     isOpen: () => isOpen(transaction),
     onCommit: (callback) => transaction.afterCommit(callback),
   };
@@ -169,8 +165,6 @@ function adaptSequelize(transaction: SequelizeTransaction): AdaptedTransaction {
 interface Drizzle {
   readonly session: { readonly client: unknown };
   readonly selectDistinct: unknown;
-  /** An object that Drizzle creates for each transaction. */
-  readonly query: object;
   readonly rollback?: unknown;
   readonly resultKind?: 'sync' | 'async';
 }
@@ -184,7 +178,7 @@ function adaptDrizzle(tx: Drizzle): AdaptedTransaction {
     );
   }
   if (tx.rollback === undefined) throw notInTransaction();
-  return { ...adaptClient(tx.session.client), id: tx.query };
+  return adaptClient(tx.session.client);
 }
 
 interface KyselyState {
@@ -220,7 +214,7 @@ function adaptKysely(trx: Kysely): AdaptedTransaction {
     }
   };
   const statements = kyselyStatements({ executeQuery });
-  return { statements, connection: executor, id: executor, isOpen: () => isKyselyOpen(trx) };
+  return { statements, connection: executor, isOpen: () => isKyselyOpen(trx) };
 }
 
 interface Prisma {
@@ -240,7 +234,6 @@ function adaptPrisma(tx: Prisma): AdaptedTransaction {
       all: (sql, values = []) => tx.$queryRawUnsafe(sql, ...values).catch(throwDriverError),
     },
     connection: id ?? tx,
-    id,
     // Prisma rejects each statement after the end.
     isOpen: () => true,
     // Prisma prepares every statement, and MySQL cannot prepare `savepoint`.

@@ -1,4 +1,5 @@
 import { isNameMismatch } from '../dialects/driver-errors.js';
+import { endTurns } from '../dialects/mysql-key-turns.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { preparingInTransactions } from '../executor/pg.driver.js';
@@ -26,6 +27,8 @@ export async function inLockingTransaction<T>(
   } catch (error) {
     // A pooler shares its sessions. The transaction was rolled back, and no statement gets a name from now on.
     if (isNameMismatch(error)) return await attempt();
+    // An `OwnTransaction` sends nothing after a failed statement, so a push in it could not end its turns.
+    if (dialect instanceof MysqlDialect) await endTurns(session, dialect.server);
     throw error;
   } finally {
     // A failure here has ended the connection, and must not hide what was committed.

@@ -4,7 +4,7 @@ import { type AdaptedTransaction, invalidTransaction, notInTransaction } from '.
 
 /** The application's session, after the checks of its kind of database. */
 export interface CheckedSession extends Partial<
-  Pick<CallersTransaction, 'asciiOnly' | 'isSerializable' | 'allOrNothing'>
+  Pick<CallersTransaction, 'connectionId' | 'user' | 'asciiOnly' | 'isSerializable' | 'allOrNothing'>
 > {
   /** Tells databases apart. */
   readonly id: unknown;
