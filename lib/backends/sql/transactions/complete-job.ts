@@ -155,10 +155,12 @@ function endingWith(statement: Statement, clause: string): Statement {
 /** The errors of the adapters speak of a push. */
 function explained(error: unknown): unknown {
   if (error instanceof InvalidQueueArgumentException) {
-    const [, got = 'another value'] = /but got (.*?)\. /.exec(error.message) ?? [];
+    const [, got = 'another value', given = ''] = /but got (.*?)\. (.*)/.exec(error.message) ?? [];
+    const advice = given.includes('`schema`')
+      ? given
+      : 'Pass the object that your transaction callback receives, and await the call inside that callback.';
     return new InvalidQueueArgumentException(
-      `${CALL}: transaction must be an open transaction on the queue's database, but got ${got}. Pass the object that ` +
-        'your transaction callback receives, and await the call inside that callback.',
+      `${CALL}: transaction must be an open transaction on the queue's database, but got ${got}. ${advice}`,
       { cause: error },
     );
   }

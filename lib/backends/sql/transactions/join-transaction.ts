@@ -15,10 +15,16 @@ import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { TABLES } from '../tables.js';
 import { type AdaptedTransaction, has, notInTransaction } from './client-adapters.js';
-import { checkMysql, hasRolledBack, MYSQL_FACTS } from './mysql-session.js';
+import { checkMysql, hasRolledBack, MYSQL_FACTS, partsOfMysqlId } from './mysql-session.js';
 import { adaptTransaction } from './orm-adapters.js';
 import { isOwnTransaction } from './own-transaction.js';
-import { type CheckedSession, otherDatabase, portableStatements, readFacts } from './portable-session.js';
+import {
+  type CheckedSession,
+  otherDatabase,
+  otherDatabaseOfServer,
+  portableStatements,
+  readFacts,
+} from './portable-session.js';
 import { checkPostgresql, hasAborted, hasSameDatabaseName, POSTGRESQL_FACTS } from './postgresql-session.js';
 import { checkSqlite, SQLITE_FACTS } from './sqlite-session.js';
 
@@ -34,6 +40,10 @@ const KINDS = {
 
 /** A serialization failure and a deadlock of PostgreSQL, and an outdated snapshot of SQLite. Only a new transaction helps. */
 const CONFLICTS: readonly unknown[] = ['40001', '40P01', 'SQLITE_BUSY_SNAPSHOT'];
+
+const DEADLOCK_ADVICE =
+  ' A unique key is locked like a row until the commit. To avoid this deadlock, push all jobs with keys in one pushMany(), after ' +
+  'the other writes of the transaction.';
 
 /** PostgreSQL rejects every statement with this code after an earlier one has failed. */
 const IS_ABORTED = '25P02';
@@ -137,11 +147,13 @@ export async function inTransactionOfPush<T>(
 export function asConflict(error: unknown): ServerRefused | null {
   const cause = error instanceof StatementFailed ? error.cause : null;
   const { code, errno } = Object(cause) as { code?: unknown; errno?: unknown };
+  const advice = errno === 1213 || code === '40P01' ? DEADLOCK_ADVICE : '';
   // The caller must not continue after a rollback, because each later statement would commit by itself.
   if (hasRolledBack(cause)) {
     return aborted(
       `push(): the database rolled back your whole transaction because of a conflict with another one (error ` +
-        `${String(errno)}). The job was not stored. Do not continue in this transaction. Run it again from the start.`,
+        `${String(errno)}). The job was not stored. Do not continue in this transaction. Run it again from the start.` +
+        advice,
       { cause },
     );
   }
@@ -149,7 +161,8 @@ export function asConflict(error: unknown): ServerRefused | null {
   if (!isConflict && !hasAborted(cause) && code !== IS_ABORTED) return null;
   return aborted(
     `push(): your transaction ${isConflict ? 'conflicts with another one' : 'was aborted by the database'} ` +
-      `(${String(code)}). The job was not stored. Roll back, and run the whole transaction again from the start.`,
+      `(${String(code)}). The job was not stored. Roll back, and run the whole transaction again from the start.` +
+      advice,
     { cause },
   );
 }
@@ -186,10 +199,10 @@ async function runJoined<T>(
     if (isOwnTransaction(client, transaction)) return await work(transaction.statements, dialect);
     const checked = await check(transaction, dialect);
     if (!isOwnOrm) await checked.assertOpen?.();
-    const location = isOwnOrm ? locations.get(dialect) : await locate(client, dialect, checked.id, true);
-    if (location === null) throw otherDatabase();
+    const location = await (isOwnOrm ? locateForOwnOrm : locate)(client, dialect, checked.id, true);
+    if (location === null) throw wrongDatabase(dialect, checked.id, isOwnOrm);
     hasJoined.add(dialect);
-    const qualified = qualifierOf(dialect.tables.prefix, isOwnOrm ? null : (location?.schema ?? null));
+    const qualified = qualifierOf(dialect.tables.prefix, location?.schema ?? null);
     const result = await work(sessionOf(checked.statements, qualified), dialect, {
       server: checked.id,
       connectionId: checked.connectionId,
@@ -275,7 +288,7 @@ async function locate(
   isExpected: boolean,
 ): Promise<Location | null> {
   const known = locations.get(dialect);
-  if (known !== undefined && known.id === id && id !== '') return known;
+  if (known !== undefined && reaches(dialect, id, known)) return known;
   // A mismatch is checked again, because a restart or a failover changes the identity.
   const finding = onSecondConnection(client.session(findLocation));
   // The transactions that waited out a restart can fill a pooler, and would all wait for this check until they time out. An
@@ -291,8 +304,36 @@ async function locate(
     return known;
   }
   const own = await finding;
+  return reaches(dialect, id, own) ? own : null;
+}
+
+/** Whether the statements of a session with this identity reach the queue's tables. */
+function reaches({ name, tables }: SqlDialect, id: unknown, own: Location): boolean {
+  // With a schema, they name the queue's database.
+  if (name === 'mysql' && tables.schema !== null)
+    return partsOfMysqlId(id).server === partsOfMysqlId(own.id).server;
   // An in-memory SQLite database has no file name, and is private to its connection.
-  return own.id !== id || id === '' ? null : own;
+  return own.id === id && id !== '';
+}
+
+/**
+ * The queue's own MikroORM is on the right server. But a transaction on MySQL may have selected the database of a tenant, whose
+ * copy of the tables no worker reads.
+ */
+async function locateForOwnOrm(
+  client: SqlClient,
+  dialect: SqlDialect,
+  id: unknown,
+): Promise<Location | null | undefined> {
+  if (dialect.name !== 'mysql' || dialect.tables.schema !== null) return locations.get(dialect);
+  const own = locations.get(dialect) ?? (await onSecondConnection(client.session(findLocation)));
+  return partsOfMysqlId(id).database === partsOfMysqlId(own.id).database ? own : null;
+}
+
+function wrongDatabase(dialect: SqlDialect, id: unknown, isOwnOrm: boolean): Error {
+  const isSameServer =
+    isOwnOrm || partsOfMysqlId(id).server === partsOfMysqlId(locations.get(dialect)?.id).server;
+  return dialect.name === 'mysql' && isSameServer ? otherDatabaseOfServer() : otherDatabase();
 }
 
 /** Reads where a connection of the queue finds the tables, and remembers that for the pushes in transactions. */

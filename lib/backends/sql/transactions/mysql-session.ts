@@ -13,15 +13,24 @@ const UNICODE_SAMPLE = 'é😀a';
 /** Only MariaDB can tell. With autocommit off, every statement is in a transaction. */
 const IS_OPEN = '/*M! , @@in_transaction or not @@autocommit as open */';
 
+/** Containers can share their host name, port and folder. The end of a UUID of MariaDB is the same until the server restarts. */
+const SERVER = `/*! @@hostname, @@port, @@datadir */ /*!80001 , @@server_uuid */ /*M! , substr(convert(uuid() using utf8mb4), 20) */`;
+
 /** Other databases skip the comments, so the statement does not abort a transaction of PostgreSQL. */
-const factsWith = (sample: string): string => `select 1 as one /*!,
-  hex(concat_ws(' ', database(), @@hostname, @@port, @@datadir)) as id, @@session.sql_mode as modes,
-  connection_id() as connection, hex(current_user()) as account,
+const factsWith = (sample: string): string => `select 1 as one
+  /*! , concat(hex(concat_ws(' ', */ ${SERVER} /*! )), ' ', hex(coalesce(database(), ''))) as id,
+  @@session.sql_mode as modes, connection_id() as connection, hex(current_user()) as account,
   @@session.unique_checks + 0 as checks, @@innodb_rollback_on_timeout + 0 as rollsback,
   hex('${ASCII_SAMPLE}') as bytes, hex(convert('${ASCII_SAMPLE}' using utf8mb4)) as plain,
   hex(convert('${sample}' using utf8mb4)) as sample */ ${IS_OPEN} limit 1`;
 
 export const MYSQL_FACTS = factsWith('');
+
+/** Splits the `id` of these facts. The database is the one that the session has selected. */
+export function partsOfMysqlId(id: unknown): Record<'server' | 'database', string | undefined> {
+  const [server, database] = String(id).split(' ');
+  return { server, database };
+}
 
 /** The errors with which MySQL rejects a text that the session's character set lacks. */
 const CANNOT_CONVERT: readonly unknown[] = [1300, 1977, 3854, 3988];

@@ -71,3 +71,12 @@ export function otherDatabase(options?: ErrorOptions): Error {
     options,
   );
 }
+
+/** On MySQL and MariaDB, a transaction can reach the other databases of its server. */
+export function otherDatabaseOfServer(): Error {
+  return invalidTransaction(
+    "a transaction on another database of the queue's server",
+    "Set the option `schema` of sql() to the name of the queue's database. The queue then reaches its tables from any " +
+      'database of that server.',
+  );
+}
