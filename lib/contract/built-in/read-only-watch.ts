@@ -1,6 +1,3 @@
-import type { QueueBackend } from '../queue-backend.js';
-import { isBuiltIn } from './backend.js';
-
 /**
  * What a backend knows about whether its server is read-only. Such a server may be a former primary, which still answers reads
  * but gets no more jobs. The backend keeps reconnecting while that lasts, so that it follows the host name to the new primary.
@@ -15,7 +12,3 @@ export interface ReadOnlyWatch {
 
 /** How long a connection that is in use goes without showing whether its server is read-only, in milliseconds. */
 export const READ_ONLY_CHECK_MS = 10_000;
-
-export function readOnlyWatchOf(backend: QueueBackend): ReadOnlyWatch | undefined {
-  return isBuiltIn(backend) ? backend.readOnlyWatch : undefined;
-}
