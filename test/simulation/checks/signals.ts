@@ -62,7 +62,10 @@ export function mayBeTooLate(ledger: Ledger, job: Job, signal: Action) {
   const { at, endedAt } = signal;
   // The record learns of a wait a moment after the handler has called it.
   const waits = [at - MOMENT_MS, endedAt].flatMap((time) => lastWaitFor(job, signal, time) ?? []);
-  const isOverdue = job.entries[0]?.at + ledger.settings.deadlineSeconds * 1_000 <= endedAt + MOMENT_MS;
+  // A wait that would end after the deadline fails its job at once.
+  const ends = job.waits.filter((wait) => wait.at <= endedAt).map(({ step }) => timeoutOf(job, step));
+  const latest = Math.max(endedAt, ...ends.filter(Number.isFinite));
+  const isOverdue = job.entries[0]?.at + ledger.settings.deadlineSeconds * 1_000 <= latest + MOMENT_MS;
   const mayBeFailing = job.stepResults.some(({ error, at: time }) => error && time <= endedAt);
   return isOverdue || mayBeFailing || waits.some((step) => timeoutOf(job, step) <= endedAt);
 }
