@@ -135,3 +135,10 @@ test('a jobId with colons is added, found, deduplicated and run, also in a flow'
   expect(await queue.getJob('user:1')).toMatchObject({ returnvalue: 'user:1' });
   expect(await queue.remove('user:1')).toBe(1);
 });
+
+test('the id of a parent is known to the native API before its children have run', async () => {
+  const { queue, flows } = open();
+  const { job } = await flows.add({ ...TREE, opts: {} });
+  const status = await queue.withStore(({ client }) => client.queue.job(job.id).status());
+  expect([status?.state, await job.getState()]).toEqual(['waiting', 'waiting-children']);
+});
