@@ -9,11 +9,12 @@
 import { randomInt } from 'node:crypto';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { classifyMysql } from './driver-errors.js';
-import type { MysqlServer } from './mysql-server.js';
+import type { MysqlServer, Packing } from './mysql-server.js';
 import { all, run } from './statement.js';
 
-/** The server searches the lists of a statement for each row. This many also fit into the smallest packet. */
-const ROWS_PER_STATEMENT = 50;
+/** The server searches the lists of a statement for each row. */
+const ROWS_PER_STATEMENT = 500;
+const ROWS: Packing<KeyedJob> = { textOf: () => '', fixedBytes: 150 };
 /** No fence is further from its key, and no two hashes are this close. */
 const FENCE_RANGE = 1n << 96n;
 const HASH = /^[0-9a-f]{64}$/;
@@ -83,7 +84,7 @@ export class FencedJobs {
 
   /** A job whose key is held stays at its upper fence. */
   async moveToKeys(): Promise<void> {
-    for (const jobs of inParts(this.#jobs)) {
+    for (const jobs of await this.#inParts(this.#jobs)) {
       const seqs = this.#seqsOf(jobs);
       const hashes = jobs.map(({ uniqueKey }) => uniqueKey);
       for (const keys of [hashes.map((hash) => shifted(hash, this.#distance)), hashes])
@@ -94,18 +95,27 @@ export class FencedJobs {
   /** Deletes those of the jobs whose rows were found, and returns their ids. */
   async remove(jobs = this.#jobs): Promise<ReadonlySet<string>> {
     const found = jobs.filter(({ id }) => this.#seqs.has(id));
-    for (const part of inParts(found))
+    for (const part of await this.#inParts(found))
       await run(this.#session, this.#server.sql.unstoreFenced, { seqs: this.#seqsOf(part) });
     return new Set(found.map(({ id }) => id));
   }
 
   async #find(reader: SqlSession, jobs: readonly KeyedJob[], keyOf: (hash: string) => string) {
     const rows: SqlRow[] = [];
-    for (const part of inParts(jobs)) {
+    for (const part of await this.#inParts(jobs)) {
       const values = { ids: part.map(({ id }) => id), keys: part.map(({ uniqueKey }) => keyOf(uniqueKey)) };
       rows.push(...(await all(reader, this.#server.sql.findFenced, values)));
     }
     return rows.map((row) => ({ id: String(row['id']), seq: Number(row['seq']) }));
+  }
+
+  async #inParts(jobs: readonly KeyedJob[]): Promise<(readonly KeyedJob[])[]> {
+    const parts: (readonly KeyedJob[])[] = [];
+    for (let from = 0; from < jobs.length; from += ROWS_PER_STATEMENT)
+      parts.push(
+        ...(await this.#server.split(this.#session, jobs.slice(from, from + ROWS_PER_STATEMENT), ROWS)),
+      );
+    return parts;
   }
 
   #seqsOf(jobs: readonly KeyedJob[]): number[] {
@@ -117,9 +127,4 @@ export class FencedJobs {
 function shifted(hash: string, distance: bigint): string {
   const value = BigInt.asUintN(256, BigInt(`0x${hash}`) + distance);
   return value.toString(16).padStart(64, '0');
-}
-
-function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
-  for (let from = 0; from < items.length; from += ROWS_PER_STATEMENT)
-    yield items.slice(from, from + ROWS_PER_STATEMENT);
 }
