@@ -1,6 +1,6 @@
 // When a run is at rest, the lists, counts and results of the public API must match the ledger.
 import type { QueueClient } from '../../lib/index.js';
-import { isOpen } from './checks/jobs.js';
+import { isOpen, mayBeAddedLate } from './checks/jobs.js';
 import { clock } from './clock.js';
 import { broken, type Ledger, type Run } from './ledger.js';
 import { isTracked } from './plan.js';
@@ -50,7 +50,8 @@ export async function auditStarts(ledger: Ledger, { queue }: QueueClient) {
     ({ hasStatus, runs, state }) => hasStatus && runs.length > 0 && !isOpen(state),
   )) {
     const history = (await queue.job(job.id).details())?.startHistory;
-    if (history === undefined || history.mayHaveGaps) continue;
+    // Exception: a request that arrives after the job's removal gives it a new status.
+    if (history === undefined || history.mayHaveGaps || mayBeAddedLate(ledger, job)) continue;
     const count = history.starts.length + history.dropped;
     // The starts are part of the status. An untracked job gets one with its steps, and a removal or its retention deletes it.
     const mayLoseStatus = ledger.settings.history || job.tags.has('auto-remove');

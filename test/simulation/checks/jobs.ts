@@ -1,7 +1,7 @@
 // Each job ends, at the right time and for a reason.
-import { broken, type Job, type Ledger } from '../ledger.js';
+import { broken, GRACE_MS, type Job, type Ledger } from '../ledger.js';
 import { isTracked, STRANGER } from '../plan.js';
-import { redacted } from '../secrets.js';
+import { OUTDATED_WORKER, redacted } from '../secrets.js';
 import { waitAfter } from './attempts.js';
 
 export const isOpen = (state?: string) => state === 'waiting' || state === 'running';
@@ -137,7 +137,7 @@ export function* jobsEnd(ledger: Ledger) {
 }
 
 /** Whether a request of `add()` may arrive after the job's removal. That of its status does not name the job, so it leaves no tag. */
-function mayBeAddedLate(ledger: Ledger, job: Job) {
+export function mayBeAddedLate(ledger: Ledger, job: Job) {
   const { isBullMq, tags, push } = job;
   if (!isBullMq || !(tags.has('auto-remove') || ledger.had(job, /^remove/))) return false;
   return ledger.faults.some(
@@ -236,7 +236,13 @@ function hasCause(ledger: Ledger, job: Job, { at, cause, error }: Job['failures'
   const deliveries = job.deliveries.filter((each) => each.at >= since && each.at <= at);
   const runs = job.runs.filter((run) => run.at >= since && run.at <= at);
   const outcomes = runs.map(({ outcome }) => outcome);
-  // No worker lacks a key for as long as the grace, and nothing changes a ciphertext.
+  // Only a fault keeps the worker that lacks a key alive for as long as the grace. Nothing changes a ciphertext.
+  if (error === 'MissingEncryptionKeyException' && ledger.settings.outdatedMs) {
+    const { process } = deliveries.at(-1);
+    return (
+      process.name === OUTDATED_WORKER && at >= job.push.at + GRACE_MS && ledger.wasHeldUp(process, 0, at, 1)
+    );
+  }
   if (/MissingEncryptionKey|DecryptionFailed/.test(error)) return false;
   if (error === 'UnserializableJobException') return ledger.occurred.has('reject');
   // After a rollback, a job that has begun its steps waits for the class that has them.
