@@ -49,11 +49,11 @@ export const simulationMutants: SourceMutants = {
   },
   'a job starts next to a running job of its key': {
     patches: patch('keys/key-runs', 'owner ?? others.find(isRunning)', 'owner'),
-    caughtBy: { simulation: 'overlap' },
+    caughtBy: { simulation: 'overlap', stories: '^keyedFailed/retry.lateDrop' },
   },
   'a flow counts a job as queued although its push has failed': {
     patches: patch('batches/batch-progress', 'states.markQueued(pushed,', 'states.markQueued(indexes,'),
-    caughtBy: { simulation: 'batch-stranded' },
+    caughtBy: { simulation: 'lost', stories: '^flow/run/separate-store' },
   },
   'a stale delivery claims a job whose status is missing': {
     patches: patch(
@@ -65,7 +65,7 @@ export const simulationMutants: SourceMutants = {
       file: 'test/features/tracking/job-status.test.ts',
       tests: ['is not created again by a stale delivery, whose job may have left the history'],
     },
-    alsoCaughtBy: { simulation: 'outcome-changed' },
+    alsoCaughtBy: { simulation: 'outcome-changed', stories: '^shortHistory/' },
   },
   'a keyed push takes a failed read for a free key': {
     patches: patch(
@@ -73,7 +73,7 @@ export const simulationMutants: SourceMutants = {
       'if (!isNotSetUp(error)) this.#continueWithoutRecords(entries, error);',
       '',
     ),
-    caughtBy: { simulation: 'duplicate-accepted' },
+    caughtBy: { simulation: 'duplicate-accepted', stories: '^keyedParked/dropUntracked' },
   },
   'an older tally of a batch overwrites a newer one': {
     patches: patch('batches/batch-record', 'tally.revision > (', 'tally.revision !== ('),
@@ -81,7 +81,7 @@ export const simulationMutants: SourceMutants = {
       file: 'test/features/batches/batch-record.test.ts',
       tests: ['are those of the newest tally of each chunk, in whichever order the tallies arrive'],
     },
-    alsoCaughtBy: { simulation: 'count-went-back' },
+    alsoCaughtBy: { simulation: 'count-went-back', stories: '^busyBatch/run/one-server' },
   },
   'a step starts without the claim of its job': {
     patches: patch(

@@ -20,11 +20,6 @@ export const sweepMutants: SourceMutants = {
     'schedule-stranded',
     '^schedule/run/separate-store',
   ),
-  'the repair of a batch repeats a failure after its retry': mutant(
-    ['batches/batch-progress', ' && !(failure && outdated.has(index))', ''],
-    'wrong-batch',
-    '^failed.*Member/run',
-  ),
   'the repair of a batch does not push a retried member': mutant(
     [
       'batches/batch-progress',
@@ -38,5 +33,10 @@ export const sweepMutants: SourceMutants = {
     ['steps/rounds', 'if (debtor) {', 'if (false) {'],
     'round-before-undo',
     '^childOwingUndoTwice/retry/',
+  ),
+  'the repair of a cancellation does not tell the parent': mutant(
+    ['steps/steps', 'await this.#tellParent(id, parent);\n    return value', 'return value'],
+    'not-repaired',
+    '^childInBackoff/cancelChild/one-server',
   ),
 };

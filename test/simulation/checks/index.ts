@@ -8,7 +8,7 @@ import { batchesEnd, hooksHoldGroups, orderInGroups, retriesKeepOrder } from './
 import { jobsEnd, outcomesAgree } from './jobs.js';
 import { duplicatesHaveHolders, keysAreExact, keysHaveOneOwner, lastPushesRun } from './keys.js';
 import { groupsKeepOrder, limitsHold, pausesHold } from './limits.js';
-import { limitsLetJobsStart, progressIsPrompt } from './promptness.js';
+import { limitsLetJobsStart, progressIsPrompt, repairsArePrompt } from './promptness.js';
 import { workersKeepOwnJobs } from './own-jobs.js';
 import { callsReturn, repliesAreTrue, retriesNameParents } from './replies.js';
 import { dueTimesAreExact, schedulesFire } from './schedules.js';
@@ -26,7 +26,7 @@ import { debtsArePaid, stepsStayFinished } from './steps.js';
 export const GUARANTEES = {
   'Nothing is lost': 'lost not-retryable cancelled-without-cause failed-without-cause last-push-lost',
   'Nothing is stranded':
-    'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt',
+    'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt not-repaired',
   'Replies are true':
     'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
   'One owner of a key':
@@ -59,6 +59,7 @@ const SAFETY = [
   pausesHold,
   badJobsFailAlone,
   workersKeepOwnJobs,
+  repairsArePrompt,
 ];
 /** These hold only without faults. */
 const STRICT = [

@@ -2,7 +2,7 @@
 import { SPARED_MS } from '../../../lib/features/keys/key-record.js';
 import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
 import { isTracked } from '../plan.js';
-import { isOpen, mayBeRemoved, mayBeRetried, mayMissOwner } from './jobs.js';
+import { isMissedByClear, isOpen, mayBeRemoved, mayBeRetried, mayMissOwner } from './jobs.js';
 
 /** What the job must not share with another running one. BullMQ's deduplication only decides which jobs are added. */
 function lockOf(job: Job) {
@@ -209,6 +209,8 @@ function mayHold(ledger: Ledger, job: Job, push: Action) {
     ledger.jobs.some((each) => each !== job && each.root === job && each.tags.has('purged'))
   )
     return true;
+  // Exception: a job keeps its key with the status that `clear()` has missed.
+  if (isOpen(job.state) && isMissedByClear(ledger, job)) return true;
   if (push.event.options?.isLast || isFreed) return false;
   const hasOutcome = /succeeded|failed/.test(job.stateAt(push.at));
   const isRetry = ({ type, at, job: target = job }: Action) =>

@@ -8,6 +8,9 @@ import { pausesOf } from './limits.js';
 /** Workers poll for timers every second, and the quickest repair takes five. */
 export const PROMPT_MS = 2_200;
 
+/** In the sweep, a lease and the slowest repair of a single fault take less than this. */
+const REPAIR_MS = 25_000;
+
 const endsOf = ({ runs, statuses, failures }: Job) => [
   ...runs.map(({ endedAt }) => endedAt),
   ...[...statuses.filter(({ state }) => !isOpen(state)), ...failures].map(({ at }) => at),
@@ -103,6 +106,19 @@ export function* progressIsPrompt(ledger: Ledger) {
       type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : at + pausedMs;
     if (!hasThrown && endedAt < Infinity && endedAt > dueAt + PROMPT_MS)
       yield broken`not-prompt: ${type}(${job ?? ''}) returns late.`;
+  }
+}
+
+/** The library also has fallbacks of a minute or more, which would hide that the repair of one fault is missing. */
+export function* repairsArePrompt(ledger: Ledger) {
+  if (!ledger.hits || ledger.settings.limits) return;
+  const faultEnds = ledger.faults.map(({ at, ms }) => at + ms);
+  for (const job of ledger.jobs) {
+    const causes = [...causesOf(ledger, job), ...faultEnds];
+    const late = job.entries.find(
+      ({ at }) => !causes.some((cause) => cause <= at && at <= cause + REPAIR_MS),
+    );
+    if (late) yield broken`not-repaired: ${job} goes on at ${late.at} ms, long after the last fault.`;
   }
 }
 

@@ -10,8 +10,8 @@ const stepOf = ({ action, call, text, firing }: Request) =>
   [firing?.timer, action, call.split(' of ')[0], partsOf(text, STAGES)].join();
 
 /**
- * Returns a function that names the moment of a request: the kind of server, the features of the story, the request, and the
- * write of its process before it. The requests of an operator also differ by their starting state.
+ * Returns a function that names the moment of a request: the kind of server, the features of the story, the kind of process,
+ * the request, and the write before it. The requests of an operator also differ by their starting state.
  */
 export function momentsIn({ name, plan }: Story, requests: Request[]) {
   const [state, , profile] = name.split('/');
@@ -27,6 +27,14 @@ export function momentsIn({ name, plan }: Story, requests: Request[]) {
     const hasSequel = at < lastCallAt && (isOperator || kind.startsWith('stall'));
     const place = hasSequel ? name : isOperator ? state : features;
     const settings = Object.keys(plan.settings);
-    return [kind, profile, settings, place, stepOf(request), before && stepOf(before)].join(' ');
+    return [
+      kind,
+      profile,
+      settings,
+      process.name.replace(/\d+/, ''),
+      place,
+      stepOf(request),
+      before && stepOf(before),
+    ].join(' ');
   };
 }

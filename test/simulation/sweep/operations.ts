@@ -23,11 +23,14 @@ const pushAlike: Operation = ({ type, jobs: [job] }, name) => ({
 
 export const OPERATIONS: Record<string, Operation> = {
   drop: pushWith(),
+  dropUntracked: (_, name) => ({ type: 'push', jobs: [{ name, options: { uniqueKey: 'a' } }] }),
   join: pushWith('join'),
   replace: pushWith('replace'),
   /** This job is running when a stall of the operation before it ends. */
   lateDrop: (work, name) => ({ ...pushWith(undefined, 4_000)(work, name), afterMs: 12_000 }),
   debounce: pushAlike,
+  /** Keeps a worker's only slot busy. */
+  occupy: (_, name) => ({ type: 'push', jobs: [{ name, ms: 4_000, options: {} }] }),
 
   cancel: call('cancel'),
   cancelById: call('cancel', { usesAdmin: true }),

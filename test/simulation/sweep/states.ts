@@ -34,6 +34,8 @@ const TRACK = { track: true };
 const KEY = { uniqueKey: 'a' };
 const DELAY = { delaySeconds: 3 };
 const BACKOFF = { maxAttempts: 2, backoff: 3 };
+/** Its end must not make up for a repair. */
+const LONG_BACKOFF = { maxAttempts: 2, backoff: 40 };
 const DEBOUNCE = { debounce: { key: 'a', seconds: 2 } };
 const GROUP = { group: 'x' };
 const ORDERED = { limits: { perGroup: { concurrency: 1, ordered: true } } };
@@ -116,6 +118,12 @@ const JOBS: Record<string, State> = {
 
 const KEYS: Record<string, State> = {
   keyed: { work: push(job(KEY, LONG)), operations: 'run+drop join replace' },
+  keyedWaiting: {
+    work: push(job({ ...KEY, ...TRACK })),
+    settings: { backlogMs: 3_000 },
+    is: 'waiting',
+    operations: 'replace cancel+drop clear+drop',
+  },
   keyedDelayed: {
     work: push(job({ ...KEY, ...TRACK, ...DELAY })),
     is: 'waiting',
@@ -143,9 +151,9 @@ const KEYS: Record<string, State> = {
     operations: 'run+drop retry+drop retry+lateDrop retryAll drop+retry',
   },
   keyedParked: {
-    work: push(withSteps([UNDOABLE, SLEEP], KEY)),
+    work: push(withSteps([UNDOABLE, SLEEP, RUN], KEY)),
     is: 'waiting',
-    operations: 'run+drop join replace cancel+drop',
+    operations: 'run+drop dropUntracked join replace cancel+drop',
   },
   keyedFailedSteps: {
     work: push(withSteps([UNDOABLE, FAILING], KEY)),
@@ -176,8 +184,15 @@ const STEPS: Record<string, State> = {
     operations: 'run cancel',
   },
   stepInBackoff: {
-    work: push(withSteps([UNDOABLE, { ...RUN, ...THROWS, retries: BACKOFF }])),
+    work: push(withSteps([UNDOABLE, { ...RUN, ...THROWS, retries: LONG_BACKOFF }])),
     operations: 'run cancel',
+  },
+  woken: {
+    work: push(withSteps([UNDOABLE, WAIT])),
+    settings: { workers: 1, concurrency: 1 },
+    after: 'occupy signal',
+    is: 'waiting',
+    operations: 'cancel clear',
   },
   sleeping: { work: push(withSteps([UNDOABLE, SLEEP, RUN])), is: 'waiting', operations: 'run cancel clear' },
   awaitingSignal: {
@@ -225,6 +240,11 @@ const FAMILIES: Record<string, State> = {
     work: push(withSteps([UNDOABLE, child(job({}, LONG))])),
     is: 'waiting',
     operations: 'run cancel cancelChild',
+  },
+  childInBackoff: {
+    work: push(withSteps([UNDOABLE, child(job(LONG_BACKOFF, THROWS))])),
+    is: 'waiting',
+    operations: 'cancel cancelChild clear',
   },
   awaitingParkedChild: {
     work: push(withSteps([UNDOABLE, child(withSteps([UNDOABLE, WAIT]))])),
@@ -324,6 +344,15 @@ const BATCHES: Record<string, State> = {
     operations: 'run+retry retryBatch+retryBatch',
   },
   flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch' },
+  /** After its retry, the member is still at work when a timer repairs the report of its failure. */
+  failedLongMember: {
+    work: many('flow', [
+      withSteps([FAILING, { ...SLEEP, seconds: 8 }]),
+      named('last', job({ after: ['job'] })),
+    ]),
+    is: 'failed',
+    operations: 'run+retryBatch',
+  },
   runningFlow: {
     work: many('flow', [job(TRACK, LONG), named('last', job({ ...TRACK, after: ['job'], runAnyway: true }))]),
     is: 'running',
@@ -357,7 +386,7 @@ const LIMITS: Record<string, State> = {
     operations: 'run',
   },
   orderedGroup: {
-    work: pair({ ...GROUP, ...TRACK }, FAILS),
+    work: pair({ ...GROUP, ...TRACK }, { ...FAILS, hookMs: 300 }),
     settings: ORDERED,
     needsGroups: true,
     operations: 'run pauseGroup clearGroup',
