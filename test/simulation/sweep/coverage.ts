@@ -19,7 +19,7 @@ const CLASSES = {
     'queues explain search findings diagnose workers metrics events demand limits group clearMetrics',
   ],
   ClearableQueue: [ClearableQueue, ''],
-  FailedJobs: [FailedJobs, 'list find summary'],
+  FailedJobs: [FailedJobs, 'list find summary stillFailed'],
   JobBrowser: [JobBrowser, 'list find'],
   JobHistory: [JobHistory, 'list counts'],
   TrackedJob: [TrackedJob, 'status details watch steps'],
