@@ -175,14 +175,13 @@ class Simulation {
     // A crashed process can leave a timer behind, which shows only when it is due. So can a wake-up that was rejected.
     // A schedule that has skipped a run goes on for longer, with up to five seconds between its jobs.
     const mayHaveTimers = ledger.faults.length > 0 || ledger.occurred.has('schedule');
+    // The sweep can hit a repair that runs only now.
+    const isJustHit = () => ledger.hits && clock.now < this.#faultsEndAt + 2_000;
     const quietSeconds = ledger.occurred.has('reject') ? 18 : mayHaveTimers ? 8 : 4;
     for (
       let quiet = 0;
       quiet < quietSeconds && clock.now < deadline;
-      quiet =
-        (await this.#isBusy()) || clock.now < this.#faultsEndAt + 2_000 * Number(Boolean(ledger.hits))
-          ? 0
-          : quiet + 2
+      quiet = (await this.#isBusy()) || isJustHit() ? 0 : quiet + 2
     ) {
       for (const job of ledger.jobs) {
         const latest = new Map(job.waits.map(({ step, endedAt }) => [step, endedAt]));
