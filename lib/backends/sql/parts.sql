@@ -241,11 +241,11 @@ limit 1
 
 -- name: serverId
 -- Identifies a database of PostgreSQL until its server restarts. It begins with the database's name. A copy that has taken that name
--- has another oid. No setting of a session changes how these values are written.
+-- has another oid, which is part of each path. Some hosts hide pg_database. No setting of a session changes how these values are written.
 concat_ws(' ',
   encode(convert_to(current_database(), current_setting('server_encoding')), 'hex'),
   extract(epoch from pg_postmaster_start_time())::numeric, current_setting('port'),
-  (select oid from pg_database where datname = current_database())
+  pg_relation_filepath('pg_class')
 )
 
 -- name: pollFacts

@@ -196,6 +196,17 @@ describe.runIf(isTested('postgres'))('a sequence that is behind its table', () =
       expect(await drain(backend)).toEqual(['a', 'b', 'c']);
     });
 
+    it('is not suspected on a host that hides its list of databases', async () => {
+      const { connectionOf, backendOf, ormOf } = await granted(driver());
+      const orm = await ormOf('pusher');
+      await orm.em.execute('select 1');
+      await administer(driver(), 'revoke select on pg_database from public', connectionOf('worker').database);
+      const worker = await backendOf('worker');
+      await worker.store(jobsOf('a'));
+      await orm.em.fork().transactional((transaction) => worker.store(jobsOf('b'), { transaction }));
+      expect(await drain(worker)).toEqual(['a', 'b']);
+    });
+
     it('fetches no job whose failure could not be stored', async () => {
       const { connectionOf, backendOf } = await granted(driver());
       await restart(connectionOf('migrator'), 'failed_jobs', 1_000);
