@@ -1,8 +1,10 @@
 import { IsolationLevel } from '@mikro-orm/core';
 import { expect, it, onTestFinished } from 'vitest';
+import { KeyTurns } from '../../../lib/backends/sql/dialects/mysql-key-turns.js';
+import type { MysqlDialect } from '../../../lib/backends/sql/dialects/mysql.dialect.js';
 import { hashUniqueKey } from '../../../lib/queue/index.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
-import { newJob, openBackend } from '../../support/sql/files.js';
+import { newJob, openBackend, openDatabase } from '../../support/sql/files.js';
 import { isLockAwaited } from '../../support/sql/lock-waits.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { describeOnEachServer, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
@@ -95,5 +97,18 @@ describeOnEachServer('transactions that only push', (driver) => {
     });
     await Promise.all(clients);
     expect(statuses.difference(new Set(['applied', 'duplicate']))).toEqual(new Set());
+  });
+});
+
+describeOnEachServer('a push with very many keys', (driver) => {
+  it.runIf(driver.server !== 'postgres')('takes a bounded number of named locks', async () => {
+    const { executor, dialect } = await openDatabase({ connection: await newQueueDatabase(driver) });
+    const turns = new KeyTurns((dialect as MysqlDialect).server);
+    const locksFor = (length: number) =>
+      executor.session({ acquireTimeoutMs: 45_000 }, (own) => {
+        const jobs = Array.from({ length }, (_, n) => ({ id: `${n}`, queue: 'mail', uniqueKey: `${n}` }));
+        return turns.during(own, jobs, () => own.all('select release_all_locks() as locks'));
+      });
+    expect(await locksFor(4_000)).toEqual(await locksFor(3_000));
   });
 });
