@@ -3,6 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { Job, JobDelivery, memory, provideJobs } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { isTested } from '../support/servers.js';
+import { granted } from '../support/sql/grants.js';
 import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
 import {
   administer,
@@ -108,6 +109,19 @@ describeOnEachServer('a transaction that has selected a tenant', (driver) => {
       expect(await shipped()).toEqual([NAMES_OPTION.message]);
     },
   );
+
+  it.runIf(isMysql)('is not joined automatically if its user may not push', async () => {
+    const { connectionOf } = await granted(driver);
+    const [connection, { user, password }] = [connectionOf('operator'), connectionOf('reader')];
+    const other = await newDatabase(driver);
+    await administer(driver, `grant all on ${other}.* to ${user}`);
+    const orm = await openServerOrm(driver, other, { ...SHARING, user, password });
+    const { queue, shipped } = await bootShop({ default: sql({ connection, schema: connection.database }) }, [
+      { provide: MikroORM, useValue: orm },
+    ]);
+    await orm.em.transactional(() => queue.push(new Ship('by itself')));
+    expect(await shipped()).toEqual(['by itself']);
+  });
 });
 
 describe.runIf(isTested('mariadb'))('a transaction on another server', { tags: ['release'] }, () => {

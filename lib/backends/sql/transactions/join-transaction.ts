@@ -9,7 +9,7 @@ import { endsWithin } from '../../../internal/deadline.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { AcquireFailed, type SqlSession, type Statements } from '../executor/sql-executor.js';
 import { readyQueuesOf } from '../job-row.js';
-import { tableName } from '../permissions.js';
+import { statementFor, tableName } from '../permissions.js';
 import { failedAs, StatementFailed, translateError, withoutValues } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -109,9 +109,22 @@ export async function canJoin(client: SqlClient, given: unknown, isExpected: boo
     if (executor.ormConnection !== undefined && executor.ormConnection === transaction.ormConnection)
       return true;
     const id = await identify(transaction, dialect);
-    return id !== undefined && (await locate(client, dialect, id, isExpected)) !== null;
+    const location = id === undefined ? null : await locate(client, dialect, id, isExpected);
+    if (location === null) return false;
+    return dialect.name !== 'mysql' || location.id === id || (await mayPush(transaction, dialect));
   } catch (cause) {
     throw asConflict(cause) ?? translateError(cause, 'push()');
+  }
+}
+
+/** Another database of the server may belong to a user who has no access to that of the queue. */
+async function mayPush(transaction: AdaptedTransaction, dialect: SqlDialect): Promise<boolean> {
+  try {
+    await portableStatements(transaction, dialect.name).run(statementFor(dialect, ['insert', 'jobs']));
+    return true;
+  } catch (error) {
+    if (dialect.classify(error) === 'forbidden') return false;
+    throw failureOf(dialect, error);
   }
 }
 
