@@ -161,6 +161,8 @@ async function positionOfTestRow(
     return row === undefined ? null : BigInt(String(row['next']));
   } catch (error) {
     if (collisionIn(error, dialect) === table) return last;
+    // A trigger may raise any code.
+    if (dialect.classify(error) === 'refused') return null;
     throw error;
   } finally {
     await session.run('rollback');

@@ -207,6 +207,24 @@ describe.runIf(isTested('postgres'))('a sequence that is behind its table', () =
       expect(await drain(worker)).toEqual(['a', 'b']);
     });
 
+    it("is not suspected if a trigger rejects the test row with the application's own code", async () => {
+      const { connectionOf, backendOf } = await granted(driver());
+      const owner = connectionOf('migrator');
+      await execute(
+        owner,
+        `create function kinetis_queue.known_queue() returns trigger language plpgsql as $$ begin
+        if new.queue <> 'mail' then raise 'unknown queue' using errcode = 'SHOP1'; end if; return new; end $$`,
+      );
+      await execute(
+        owner,
+        'create trigger known_queue before insert on kinetis_queue_jobs for each row execute function kinetis_queue.known_queue()',
+      );
+      await (await backendOf('migrator')).store(jobsOf('a'));
+      const worker = await backendOf('worker');
+      expect(statuses(await worker.store(jobsOf('b')))).toEqual(['applied']);
+      expect(await drain(worker)).toEqual(['a', 'b']);
+    });
+
     it('fetches no job whose failure could not be stored', async () => {
       const { connectionOf, backendOf } = await granted(driver());
       await restart(connectionOf('migrator'), 'failed_jobs', 1_000);
