@@ -13,8 +13,8 @@ const MAX_IN_FLIGHT = 10;
 const SKIP_SECONDS = 5;
 /** A receive that does not wait asks only some servers, and often misses a small queue. With this wait, it asks all of them. */
 const THOROUGH_WAIT_SECONDS = 1;
-/** Each empty queue adds that wait to a thorough poll. */
-const MAX_THOROUGH_QUEUES = 5;
+/** The most such waits in a poll. Each empty queue adds one to a thorough poll, and the jobs that it has received wait too. */
+const MAX_WAITS = 5;
 
 /** Receives jobs. A queue that rejects requests, usually because it is missing, does not hold up the other queues. */
 export class Receiver {
@@ -54,13 +54,15 @@ export class Receiver {
     limit: number,
     isOnlyPoll = false,
   ): Promise<readonly ReservedItem[]> {
-    const mostQueues = Math.min(MAX_THOROUGH_QUEUES, this.#queues.settings.leaseSeconds / 3);
+    const mostWaits = Math.min(MAX_WAITS, this.#queues.settings.leaseSeconds / 3);
     // A single queue is long-polled next.
-    const isThorough = isOnlyPoll && queues.length > 1 && queues.length <= mostQueues;
+    const isThorough = isOnlyPoll && queues.length > 1 && queues.length <= mostWaits;
     // A job that was just requeued must be found.
     await this.#settler.requeued(queues);
     const nowMs = this.#queues.now();
     const items: ReservedItem[] = [];
+    const mayWait = (): boolean =>
+      items.length === 0 || this.#queues.now() < nowMs + mostWaits * THOROUGH_WAIT_SECONDS * 1_000;
     let hasResponded = false;
     let rejection: ServerRefused | null = null;
     for (const queue of someOrAll(
@@ -75,10 +77,11 @@ export class Receiver {
             ? this.#receive(queue, room, THOROUGH_WAIT_SECONDS)
             : this.#poll(queue, room))),
         );
-        while (items.length < limit && this.#expected.has(queue))
+        while (items.length < limit && this.#expected.has(queue) && mayWait())
           items.push(...(await this.#receiveExpected(queue, limit - items.length)));
         this.#rejecting.delete(queue);
         hasResponded = true;
+        if (this.#expected.has(queue)) break;
       } catch (error) {
         if (error instanceof ServerRefused) {
           this.#skip(queue, error);

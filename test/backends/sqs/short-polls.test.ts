@@ -1,8 +1,9 @@
 // On AWS, a receive that does not wait asks only some servers, and can miss every message of a small queue.
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { deferred, eventually } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
-import { newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
+import { newJob, newQueueName, openSqs, useEmulator } from '../../support/sqs/queue.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 
 describe.runIf(isTested('sqs'))('when short polls miss a small queue', () => {
@@ -39,6 +40,27 @@ describe.runIf(isTested('sqs'))('when short polls miss a small queue', () => {
 
     await eventually('all jobs', () => fixture.begun.length === 8);
     expect(fixture.begun.slice(concurrency, concurrency + 4)).toEqual(['high', 'high', 'high', 'mid']);
+  });
+
+  it('jobs that trickle in reach the worker before their lease ends, and no lower one goes first', async () => {
+    const { backend, gateway, queue, advance } = await openSqs(emulator, { leaseSeconds: 9 });
+    const low = newQueueName();
+    await emulator.createQueue(low);
+    await backend.store([newJob({ queue: low }), ...Array.from({ length: 12 }, () => newJob({ queue }))]);
+    await backend.settle(
+      (await backend.reserve([queue], 1)).map(({ receipt }) => SETTLEMENTS.release(receipt)),
+    );
+    let seconds = 0;
+    gateway.every(['ReceiveMessage'], async ({ input }, pass) => {
+      if (input.QueueUrl?.endsWith(low)) return pass();
+      if (!input['WaitTimeSeconds']) return { status: 200, body: {} };
+      seconds += 1;
+      await advance(1);
+      return pass({ ...input, MaxNumberOfMessages: 1 });
+    });
+    const items = await backend.reserve([queue, low], 12);
+    expect(new Set(items.map((item) => item.queue))).toEqual(new Set([queue]));
+    expect(seconds).toBeLessThan(9 / 2);
   });
 
   it('a single run finds the job of the highest queue that has one', async () => {
