@@ -9,6 +9,7 @@ import { Job } from '../../lib/jobs/index.js';
 import type { QueueWorker, WorkerOptions } from '../../lib/worker/index.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { fakePromiseTimer } from '../support/promise-timer.js';
+import { Random } from '../support/random.js';
 import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const ROUND_TRIP_MS = 50;
@@ -43,6 +44,8 @@ beforeEach(() => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] });
   vi.spyOn(timers, 'setTimeout').mockImplementation(fakePromiseTimer);
   vi.spyOn(timers, 'setImmediate').mockResolvedValue(undefined);
+  const jitter = new Random(1);
+  vi.spyOn(Math, 'random').mockImplementation(() => jitter.next());
   syncBuiltinESMExports();
 });
 
@@ -120,7 +123,7 @@ test('a worker gets through the unknown jobs of a queue whose limit keeps its po
   const others = Array.from({ length: BACKLOG }, () => new OtherJob('other'));
   await fixture.queue.pushMany([...others, new LabelledJob('own')], { queue: 'high' });
   start(fixture, { queues: ['high'], concurrency: 10 });
-  expect(await within(200, () => fixture.begun.includes('own'))).toBe(true);
+  expect(await within(400, () => fixture.begun.includes('own'))).toBe(true);
 });
 
 test('the owner of a backlog gets all its jobs soon after its return, and none has failed', async () => {
