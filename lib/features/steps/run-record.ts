@@ -129,6 +129,11 @@ export function hasStopped(run: Run | null): boolean {
   return run?.state === 'failed';
 }
 
+/** Whether the job is parked, and not yet due. */
+export function restsAt(run: Run, now: number): boolean {
+  return run.state === 'parked' && now < (run.waits?.until ?? 0);
+}
+
 /** Whether the next delivery is an operator's retry that the journal does not know of. */
 export function awaitsRetry(run: Run | null): boolean {
   return hasStopped(run) || run?.isRetried === true;

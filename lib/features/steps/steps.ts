@@ -17,7 +17,6 @@ import { type Feature, hashUniqueKey, type JobEnd, type ParkedJobs } from '../..
 import { Records, timerKind } from '../../state/index.js';
 import type { Batches } from '../batches/index.js';
 import {
-  claimLeftMs,
   type ClassFilter,
   filtered,
   hasBegunSteps,
@@ -39,6 +38,7 @@ import { Parking } from './parking.js';
 import {
   fateOfSignal,
   hasStopped,
+  restsAt,
   type Run,
   runIn,
   runRecordType,
@@ -95,7 +95,7 @@ export class Steps implements Feature, StepHooks {
     // A job that reminds someone and then waits again has closed the name only for a moment.
     const last = await waitForWorker(
       () => this.#trySignal(id, signal, filter),
-      ({ fate, isRunning }) => fate === 'late' && isRunning,
+      ({ fate, isResting }) => fate === 'late' && !isResting,
     );
     if (last !== undefined && last.fate !== 'late') return last.fate !== 'stopping';
     this.tracker.connection.warnOnce(
@@ -109,7 +109,7 @@ export class Steps implements Feature, StepHooks {
     id: string,
     { name, plain, key }: { name: string; plain: StoredResult; key: string | undefined },
     filter: ClassFilter | undefined,
-  ): Promise<{ fate: SignalFate; isRunning: boolean }> {
+  ): Promise<{ fate: SignalFate; isResting: boolean }> {
     const [found, view] = await Promise.all([
       this.tracker.records.findEarly(id).then((each) => filtered(each, filter)),
       this.parking.records.find(id),
@@ -119,7 +119,7 @@ export class Steps implements Feature, StepHooks {
     // Until a job first parks, only its status knows how long it has run.
     const isOverdue = stageOfRun(view.value) === 'uncopied' && startedAt + stepsSeconds * 1_000 <= Date.now();
     if (isFinished(status.state) || status.isFailing || isOverdue)
-      return { fate: 'stopping', isRunning: false };
+      return { fate: 'stopping', isResting: true };
     const elsewhere = await this.#elsewhere(id, status);
     const data = this.#encrypted(name, plain, status, elsewhere !== undefined);
     const decide = (seen: RunView) => {
@@ -145,7 +145,7 @@ export class Steps implements Feature, StepHooks {
     // The signal is stored, and a record that stays behind expires.
     const ended = await this.#deleteIfLeftOver(id, added, elsewhere).catch(() => null);
     const isMissed = facts.fate === 'accepted' && ended !== null && !mayHaveTaken(ended, facts.signal);
-    return { fate: isMissed ? 'stopping' : facts.fate, isRunning: claimLeftMs(found) > 0 };
+    return { fate: isMissed ? 'stopping' : facts.fate, isResting: restsAt(facts.run, facts.signal.at) };
   }
 
   #signalData(given: unknown): StoredResult {

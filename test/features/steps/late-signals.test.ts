@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest';
 import { FailJobException } from '../../../lib/index.js';
 import { deferred } from '../../support/eventually.js';
+import { firedBy } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { BROKER, type Code, DAY, manualSite, throwing } from './support.js';
 
@@ -205,6 +206,22 @@ describe('a name', () => {
     expect(await site.process({ intercept }).queue.job(job.id).signal('yes')).toBe(true);
     await passing;
     expect(await outcomeOf(site, job)).toBe(1);
+  });
+
+  it.for([
+    ['before its job is woken', () => undefined],
+    ['while its job is in the queue', (site) => firedBy(site.main.connection)],
+  ] as const)('is accepted after a timeout and %s, if the next wait begins soon', async ([, wake]) => {
+    const site = await manualSite();
+    const job = await site.begin(reminding(() => undefined));
+    site.clock.ms += 60_000;
+    await wake(site);
+    const asked = deferred();
+    const intercept = (_, send) => send().finally(() => setImmediate(asked.resolve));
+    const signalling = site.process({ intercept }).queue.job(job.id).signal('yes');
+    await asked.promise;
+    await site.drain();
+    expect([await signalling, await outcomeOf(site, job)]).toEqual([true, 1]);
   });
 
   it('stays open past the timeout of a wait that has got its signal', async () => {
