@@ -161,7 +161,7 @@ export class Runner {
     await this.#session.signalWaits.allBegun();
     if (this.#settled !== undefined) return;
     await this.#session.closeWaits([step]);
-    if (this.#resume(this.#waitsThatAreOver().filter(isSignalled))) this.#noteActivity();
+    if (this.#resumeSignalled(this.#waitsThatAreOver())) this.#noteActivity();
   }
 
   #rest(): void {
@@ -228,7 +228,7 @@ export class Runner {
    */
   #resumeWaits(): boolean {
     const over = this.#waitsThatAreOver();
-    if (over.some(isSignalled)) return this.#resume(over.filter(isSignalled));
+    if (over.some(isSignalled)) return this.#resumeSignalled(over);
     if (over.length === 0 || this.#isClosing) return false;
     const finished = over.filter(({ waitEnd }) => waitEnd.state !== undefined);
     const closing = this.#session.closeWaits(finished.map(({ wait }) => wait.step));
@@ -258,6 +258,13 @@ export class Runner {
       return [];
     }
     return over.sort((a, b) => a.waitEnd.finishedAt - b.waitEnd.finishedAt);
+  }
+
+  #resumeSignalled(over: readonly EndedWait[]): boolean {
+    const { signalWaits } = this.#session;
+    return this.#resume(
+      over.filter((each) => isSignalled(each) && signalWaits.mayDeliver(each.wait.step.name)),
+    );
   }
 
   #resume(over: readonly EndedWait[]): boolean {

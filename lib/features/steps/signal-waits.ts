@@ -22,6 +22,8 @@ export class SignalWaits {
   readonly #promises = new Map<string, WatchedPromise<unknown>>();
   /** The steps that are over, but whose outcome the handler has yet to get. */
   readonly #ending = new Set<string>();
+  /** The waits that have ended with a signal, which the handler has yet to get. */
+  readonly #delivering = new Set<string>();
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -57,6 +59,17 @@ export class SignalWaits {
     return signal;
   }
 
+  /**
+   * Whether a wait may end with the signal that it has reserved. Call it for the oldest signal first. If a rival wins with an older
+   * one, the handler would ignore this signal, although the next round of a loop may wait for it.
+   */
+  mayDeliver(name: string): boolean {
+    const decided = [...this.#delivering].flatMap((rival) => this.#promises.get(rival)?.resolvers ?? []);
+    if (this.#promises.get(name)?.lostAt(new Map(decided.map((each) => [each, 0]))) === 0) return false;
+    this.#delivering.add(name);
+    return true;
+  }
+
   /** Whether a step may be in a race with an open wait. */
   mayHaveRival({ name }: StoredStep): boolean {
     const isOpen = (wait: SignalWait): boolean => !this.#hasEnded(wait);
@@ -74,6 +87,7 @@ export class SignalWaits {
 
   /** The handler gets the outcome of a step. By the end of the tick, its promise has decided the races that it can. */
   notePassed(name: string): void {
+    this.#delivering.delete(name);
     atEndOfTick(() => {
       this.#ending.delete(name);
       // The promise would keep the step's value on the heap.

@@ -139,6 +139,24 @@ describe('a wait in a race', () => {
     expect([await job.signal('yes'), await outcomeOf(site, job)]).toEqual([true, 1]);
   });
 
+  it('leaves a signal to the next wait if a rival has an earlier one', async () => {
+    const site = await manualSite();
+    const sent = ['no', 'yes', 'yes', 'no'];
+    const job = await site.begin(async (steps) => {
+      const seen: string[] = [];
+      for (const round of sent.keys()) {
+        const waits = ['yes', 'no'].map((name) => steps.waitFor(`${name}-${round}`, { signals: [name] }));
+        seen.push((await Promise.race(waits)).name);
+      }
+      return seen;
+    });
+    for (const name of sent) {
+      site.clock.ms += 1;
+      expect(await job.signal(name)).toBe(true);
+    }
+    expect(await outcomeOf(site, job)).toEqual(sent);
+  });
+
   it.for<[string, (wait: Promise<unknown>, steps) => unknown]>([
     ['awaits it', async (wait) => await wait],
     ['races it again', (wait, steps) => Promise.race([wait, steps.sleep('again', { seconds: DAY })])],
