@@ -1,9 +1,9 @@
 // @module-tag no-server
 import { Module } from '@nestjs/common';
 import { describe, expect, test, vi } from 'vitest';
-import { KinetisQueueModule, memory, provideJobs } from '../../lib/index.js';
+import { KinetisQueueModule, memory, provideJobs, Queue, QueueWorkers } from '../../lib/index.js';
 import { useVirtualTime, msUntil } from '../support/time.js';
-import { Journal, Note } from './support/jobs.js';
+import { Gate, Journal, Note, Slow } from './support/jobs.js';
 import { start } from './support/run.js';
 
 useVirtualTime();
@@ -20,7 +20,7 @@ function hanging() {
 function application(provider: object) {
   @Module({
     imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
-    providers: [Journal, ...provideJobs(Note), { provide: 'hooks', ...provider }],
+    providers: [Gate, Journal, ...provideJobs(Note, Slow), { provide: 'hooks', ...provider }],
   })
   class AppModule {}
   return AppModule;
@@ -75,3 +75,16 @@ describe.each(['onModuleDestroy', 'beforeApplicationShutdown', 'onApplicationShu
     });
   },
 );
+
+test('a worker that the application has started keeps its longer shutdown timeout', async () => {
+  const run = start(application({ useValue: {} }), [TIMEOUT, '--queue=default']);
+  const app = await run.app;
+  await app.get(QueueWorkers).start({ queues: ['slow'], shutdownTimeoutSeconds: 60 });
+  await app.get(Queue).push(new Slow('slow'));
+  await msUntil(app.get(Journal).has(1));
+  process.emit('SIGTERM', 'SIGTERM');
+  await vi.advanceTimersByTimeAsync(50_000);
+  app.get(Gate).open();
+  await msUntil(run.ended);
+  expect([run.exits, app.get(Journal).lines]).toEqual([[0], ['slow began', 'slow ended']]);
+});

@@ -364,7 +364,10 @@ class WorkerProcess {
 
   /** The workers limit the time of their jobs. This limits the rest: a boot or a shutdown hook that never ends. */
   #startDeadline(bootSeconds = this.#shutdownTimeoutSeconds): void {
-    const seconds = this.#isBooting ? bootSeconds : this.#shutdownTimeoutSeconds + CLOSE_MARGIN_SECONDS;
+    // A worker of `QueueWorkers` can have a longer timeout than that of the flags.
+    const timeouts = this.#worker?.all().map((each) => each.shutdownTimeoutSeconds) ?? [];
+    const longest = Math.max(this.#shutdownTimeoutSeconds, ...timeouts);
+    const seconds = this.#isBooting ? bootSeconds : longest + CLOSE_MARGIN_SECONDS;
     this.#deadline ??= setTimeout(() => this.#giveUp(seconds), Math.min(seconds * 1_000, LONGEST_TIMER_MS));
   }
 

@@ -94,6 +94,10 @@ export class ManagedWorker implements RunningWorker {
     return this.#plan.options.defaultConnection;
   }
 
+  get shutdownTimeoutSeconds(): number {
+    return this.#plan.options.shutdownTimeoutSeconds;
+  }
+
   get concurrency(): number {
     return liveOptionsOf(this.#slots).concurrency;
   }
