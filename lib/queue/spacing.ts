@@ -39,6 +39,8 @@ export class Spacing {
   #lastAt = 0;
   #lastDelayMs = 0;
   #startedJobs = 0;
+  /** The time in slots that no cost has covered yet. Jobs that end together add to it, and the first of the next ones pays. */
+  #usedMs = 0;
 
   constructor(backlogs: Backlogs, rule: Rule) {
     this.#backlogs = backlogs;
@@ -55,11 +57,16 @@ export class Spacing {
     this.#startedJobs += 1;
   }
 
-  /** Call when the server has confirmed that a job is back. Deliveries that overlap count once. */
-  add(queue: string, fetchedAt: number): void {
+  /**
+   * Call when the server has confirmed that a job is back. Deliveries that overlap count once. A job that has used one of several
+   * `slots` has left the others to other jobs.
+   */
+  add(queue: string, fetchedAt: number, slots = 1): void {
     const now = performance.now();
     const sharedMs = (now - this.#lastAt) / Math.max(this.#startedJobs, 1);
-    const costMs = Math.min(now - fetchedAt, sharedMs, LONGEST_COST_MS);
+    this.#usedMs = Math.min(this.#usedMs + (now - fetchedAt) / slots, LONGEST_COST_MS);
+    const costMs = Math.min(now - fetchedAt, sharedMs, this.#usedMs);
+    this.#usedMs -= costMs;
     const longestMs = Math.max(
       this.#rule.longestMs,
       this.#backlogs.ageMs(queue) * TIMES_BACKLOG_AGE,

@@ -114,9 +114,8 @@ export class QueueWorker {
       fetching: () => this.#fetchLoop,
     });
     const reporter = new Reporter(dependencies, options.name, log);
-    const { backlogs } = connection.receiver;
-    this.#skimming = new Skimming(backlogs, () => void this.#followSkimming());
-    const postponements = new Postponements(backend, options, backlogs, this.#skimming);
+    this.#skimming = new Skimming(connection.receiver.backlogs, () => void this.#followSkimming());
+    const postponements = new Postponements(connection, options, this.#slots, this.#skimming);
     const shared = { options, log, reporter, postponements };
     const worker: WorkerContext = {
       ...dependencies,

@@ -112,19 +112,28 @@ test.each(['unknown', 'newer', 'deferring'] as const)(
   },
 );
 
-test('a worker gets through the unknown jobs of a queue whose limit keeps its polls short', async () => {
-  const backend = memory({ limits: { high: { concurrency: 1 } } })({ warn() {} });
-  // The next poll overtakes the settlement, finds the queue at its limit, and waits.
-  for (const [name, ms] of Object.entries({ reserve: ROUND_TRIP_MS / 2, settle: ROUND_TRIP_MS * 1.5 })) {
-    const call = backend[name].bind(backend);
-    backend[name] = (...args) => pause(ms).then(() => call(...args));
-  }
-  const fixture = new WorkerFixture(backend);
-  const others = Array.from({ length: BACKLOG }, () => new OtherJob('other'));
-  await fixture.queue.pushMany([...others, new LabelledJob('own')], { queue: 'high' });
-  start(fixture, { queues: ['high'], concurrency: 10 });
-  expect(await within(400, () => fixture.begun.includes('own'))).toBe(true);
-});
+test.each(['unknown', 'deferring'])(
+  'a worker gets through the %s jobs of a queue whose limit keeps its polls short',
+  async (kind) => {
+    const backend = memory({ limits: { high: { concurrency: 1 } } })({ warn() {} });
+    // The next poll overtakes the settlement, finds the queue at its limit, and waits.
+    for (const [name, ms] of Object.entries({ reserve: ROUND_TRIP_MS / 2, settle: ROUND_TRIP_MS * 1.5 })) {
+      const call = backend[name].bind(backend);
+      backend[name] = (...args) => pause(ms).then(() => call(...args));
+    }
+    const fixture = new WorkerFixture(backend);
+    fixture.handler = (_, { label }) => {
+      if (label === 'deferring') throw new DeferJobException(1);
+    };
+    const others = Array.from(
+      { length: BACKLOG },
+      () => new (kind === 'unknown' ? OtherJob : LabelledJob)(kind),
+    );
+    await fixture.queue.pushMany([...others, new LabelledJob('own')], { queue: 'high' });
+    start(fixture, { queues: ['high'], concurrency: 10 });
+    expect(await within(400, () => fixture.begun.includes('own'))).toBe(true);
+  },
+);
 
 test('the owner of a backlog gets all its jobs soon after its return, and none has failed', async () => {
   const fixture = await crowded('unknown');
@@ -152,4 +161,24 @@ test('a deferred job keeps its delay while the worker keeps up', async () => {
   await vi.advanceTimersByTimeAsync(30_000);
   const delays = fixture.backend.settlements.map(({ settlement }) => settlement.delaySeconds);
   expect(new Set(delays)).toEqual(new Set([1]));
+});
+
+test('a deferred job keeps its delay in a queue that is far from its limit', async () => {
+  const limits = { high: { rate: { max: 1_000, perSeconds: 1 } } };
+  const fixture = new WorkerFixture(memory({ limits })({ warn() {} }));
+  fixture.handler = () => pause(200).then(() => Promise.reject(new DeferJobException(5)));
+  start(fixture, { queues: ['high'], concurrency: 20 });
+  for (let pushed = 0; pushed < 30; pushed += 1) {
+    await fixture.push('polling', { queue: 'high' });
+    await vi.advanceTimersByTimeAsync(170);
+  }
+  await vi.advanceTimersByTimeAsync(52_000);
+  expect(fixture.begun.length).toBeGreaterThanOrEqual(30 * 10);
+});
+
+test('a worker with several slots gets through deferring jobs', async () => {
+  const fixture = await crowded('deferring');
+  await fixture.push('own', { queue: 'low' });
+  start(fixture, { concurrency: 10 });
+  expect(await within(60, () => fixture.begun.includes('own'))).toBe(true);
 });

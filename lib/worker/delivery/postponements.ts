@@ -1,13 +1,15 @@
 // Old and new code run together during a deploy, so a job that one worker cannot rebuild waits for another (ADR 0013).
 import {
   keepsFailedJobsLong,
+  limitsOf,
   marksOf,
   nowOn,
   type QueueBackend,
   type QueuedJob,
 } from '../../contract/index.js';
-import { type Backlogs, Spacing, type Verdict } from '../../queue/index.js';
+import { type QueueConnection, Spacing, type Verdict } from '../../queue/index.js';
 import type { Skimming } from '../fetch/skimming.js';
+import type { Slots } from '../fetch/slots.js';
 import { PostponementPace } from './postponement-pace.js';
 
 /** The longest delay without a backlog. It is also the unit of `postponedRounds`, which stored jobs have, so it cannot change. */
@@ -71,14 +73,25 @@ export class Postponements {
   readonly #options: Options;
   readonly #deferrals: Spacing;
   readonly #skimming: Skimming;
+  readonly #slotsOf: (queue: string) => number;
   /** By job id, least recently seen first. */
   readonly #seen = new Map<string, Seen>();
   readonly #loggedNames = new Set<string>();
   #logsAgainAt = 0;
 
-  constructor(backend: QueueBackend, options: Options, backlogs: Backlogs, skimming: Skimming) {
+  constructor(
+    { backend, receiver: { backlogs }, settings }: QueueConnection,
+    options: Options,
+    slots: Slots,
+    skimming: Skimming,
+  ) {
     this.pace = new PostponementPace(options, new Spacing(backlogs, POSTPONED_JOBS));
     this.#deferrals = new Spacing(backlogs, DEFERRED_JOBS);
+    this.#slotsOf = (queue) =>
+      Math.max(
+        1,
+        Math.min(slots.concurrencyOf(queue), limitsOf(settings.limits, queue)?.concurrency ?? Infinity),
+      );
     this.#skimming = skimming;
     this.#backend = backend;
     this.#options = options;
@@ -100,7 +113,8 @@ export class Postponements {
 
   /** Call when the server has answered a settlement. */
   settled(job: QueuedJob, { action }: Verdict, reservedAt: number): void {
-    if (action === 'defer' && job.deferrals > 0) this.#deferrals.add(job.queue, reservedAt);
+    if (action === 'defer' && job.deferrals > 0)
+      this.#deferrals.add(job.queue, reservedAt, this.#slotsOf(job.queue));
     if (action !== 'postpone') return;
     this.pace.settled(job.queue, reservedAt, this.#wasPostponed(job));
     this.#skimming.countPutBack(job.queue, 1);
