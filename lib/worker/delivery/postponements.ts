@@ -9,7 +9,6 @@ import {
 } from '../../contract/index.js';
 import { type QueueConnection, Spacing, type Verdict } from '../../queue/index.js';
 import type { Skimming } from '../fetch/skimming.js';
-import type { Slots } from '../fetch/slots.js';
 import { PostponementPace } from './postponement-pace.js';
 
 /** The longest delay without a backlog. It is also the unit of `postponedRounds`, which stored jobs have, so it cannot change. */
@@ -82,7 +81,7 @@ export class Postponements {
   constructor(
     { backend, receiver: { backlogs }, settings }: QueueConnection,
     options: Options,
-    slots: Slots,
+    slots: { concurrencyOf(queue: string): number },
     skimming: Skimming,
   ) {
     this.pace = new PostponementPace(options, new Spacing(backlogs, POSTPONED_JOBS));
