@@ -60,6 +60,8 @@ export class QueueWorker {
   /** All parts of the worker share this object, and see a change in it. */
   readonly #options: WorkerOptions;
   readonly #wantedPrefetch: number;
+  /** The prefetch in effect while the worker does not skim. */
+  #ownPrefetch: number;
   readonly #skimming: Skimming;
   readonly #chunks: Chunks;
   readonly #alone: RunAlone;
@@ -92,7 +94,7 @@ export class QueueWorker {
     const { backend } = connection;
     const log = new WorkerLog(logger, connection.name, given.name);
     const options = { ...given };
-    this.#wantedPrefetch = given.prefetch ?? 0;
+    this.#wantedPrefetch = this.#ownPrefetch = given.prefetch ?? 0;
     this.#options = options;
     this.#log = log;
     this.#stopping = dependencies.stopping ?? new AbortController();
@@ -286,23 +288,20 @@ export class QueueWorker {
   #setPrefetch(): void {
     const options = this.#options;
     const reason = this.#whyNoPrefetch();
-    if (reason !== null && options.prefetch && this.#wantedPrefetch > 0)
-      this.#log.worker('warn', 'worker.prefetch-off', { reason });
-    const prefetch = Math.max(
-      this.#wantedPrefetch,
-      this.#skimming.isOn && this.#maySkim ? SKIMMING_PREFETCH : 0,
-    );
-    Object.assign(options, { prefetch: reason === null ? prefetch : 0 });
+    if (reason !== null && this.#ownPrefetch > 0) this.#log.worker('warn', 'worker.prefetch-off', { reason });
+    this.#ownPrefetch = reason === null ? this.#wantedPrefetch : 0;
+    const skimmed = this.#skimming.isOn && this.#maySkim ? SKIMMING_PREFETCH : 0;
+    Object.assign(options, { prefetch: Math.max(this.#ownPrefetch, skimmed) });
   }
 
-  #whyNoPrefetch(): string | null {
+  #whyNoPrefetch({ briefly = false } = {}): string | null {
     const hasChunks = (queue: string): boolean => this.#chunks.queue(queue) !== undefined;
-    return whyNoPrefetch(this.#context.connection, this.#options, hasChunks);
+    return whyNoPrefetch(this.#context.connection, this.#options, hasChunks, briefly);
   }
 
   /** Without a crash allowance, one crash would fail the prefetched jobs. */
   get #maySkim(): boolean {
-    return this.#options.crashAllowance > 0 && this.#whyNoPrefetch() === null;
+    return this.#options.crashAllowance > 0 && this.#whyNoPrefetch({ briefly: true }) === null;
   }
 
   async #followSkimming(): Promise<void> {

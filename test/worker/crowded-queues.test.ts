@@ -135,6 +135,23 @@ test.each(['unknown', 'deferring'])(
   },
 );
 
+test('an ordered queue next to the backlog neither slows the worker down nor loses its order', async () => {
+  const backend = memory({ limits: { low: { perGroup: { concurrency: 1, ordered: true } } } })({ warn() {} });
+  for (const name of ['reserve', 'settle']) {
+    const call = backend[name].bind(backend);
+    backend[name] = (...args) => pause(ROUND_TRIP_MS).then(() => call(...args));
+  }
+  const fixture = new WorkerFixture(backend);
+  const others = Array.from({ length: BACKLOG }, () => new OtherJob('other'));
+  await fixture.queue.pushMany(others, { queue: 'high' });
+  for (const label of ['a1', 'b1', 'a2', 'b2']) await fixture.push(label, { queue: 'low', group: label[0] });
+  fixture.handler = () => pause(1_000);
+  start(fixture);
+  expect(await within(15, () => fixture.begun.length > 0)).toBe(true);
+  expect(await within(60, () => fixture.begun.length === 4)).toBe(true);
+  expect(Object.groupBy(fixture.begun, ([group]) => group)).toEqual({ a: ['a1', 'a2'], b: ['b1', 'b2'] });
+});
+
 test('the owner of a backlog gets all its jobs soon after its return, and none has failed', async () => {
   const fixture = await crowded('unknown');
   start(fixture);

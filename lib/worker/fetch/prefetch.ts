@@ -1,22 +1,31 @@
-import { limitsOf } from '../../contract/index.js';
+import { hasGroups, limitsOf } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { WorkerOptions } from '../options.js';
 
 /** A worker prefetches no more jobs than it started in this time, so that each waits for about this long at most. */
 const PERIOD_MS = 1_000;
 
-/** Says why the worker cannot prefetch, or returns null. */
+/**
+ * Says why the worker cannot prefetch, or returns null. A job that is prefetched only `briefly` may hold a place of its limit, but
+ * it would still start later than a rate has counted it.
+ */
 export function whyNoPrefetch(
   { backend, settings }: QueueConnection,
   options: WorkerOptions,
   hasChunks: (queue: string) => boolean,
+  briefly = false,
 ): string | null {
   if (!backend.capabilities.freeDeferral) return `requeueing a job spends an attempt on "${backend.driver}"`;
   if (backend.capabilities.extend && !options.renewLeases) return 'the worker does not renew leases';
+  const hasLimits = (queue: string): boolean => {
+    const limits = limitsOf(settings.limits, queue);
+    if (limits === undefined) return false;
+    return !briefly || !hasGroups(backend) || (limits.rate ?? limits.perGroup?.rate) !== undefined;
+  };
   const limited = options.queues.find(
     (queue) =>
       hasChunks(queue) ||
-      limitsOf(settings.limits, queue) !== undefined ||
+      hasLimits(queue) ||
       (options.concurrencyByQueue?.get(queue) ?? Infinity) < options.concurrency,
   );
   return limited === undefined ? null : `the queue "${limited}" has limits, chunks or its own concurrency`;
