@@ -242,6 +242,26 @@ describe('a name', () => {
     expect([await signalling, await outcomeOf(site, job)]).toEqual([true, 1]);
   });
 
+  it.for([
+    { when: 'during its last reminder', isAccepted: true },
+    { when: 'after its timeout', isAccepted: false },
+  ])('of one wait that outlasts the reminders gives a true reply $when', async ({ isAccepted }) => {
+    const site = await manualSite();
+    let reply: boolean | undefined;
+    const send = async () => void (reply = await job.signal('yes'));
+    const job = await site.begin(async (steps) => {
+      const approval = steps.waitFor('yes', { timeoutSeconds: 120 });
+      void approval.then(() => undefined);
+      await Promise.race([approval, steps.sleep('first', MINUTE)]);
+      await steps.run('remind', () => (isAccepted ? send() : undefined));
+      return (await approval) !== null;
+    });
+    await site.pass(60);
+    site.clock.ms += 60_000;
+    if (!isAccepted) await send();
+    expect([reply, await outcomeOf(site, job)]).toEqual([isAccepted, isAccepted]);
+  });
+
   it('stays open past the timeout of a wait that has got its signal', async () => {
     const site = await manualSite();
     const job = await site.begin(async (steps) => {
