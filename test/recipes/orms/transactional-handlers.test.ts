@@ -4,7 +4,14 @@ import { ClsModule } from 'nestjs-cls';
 import { DataSource } from 'typeorm';
 import * as typeOrmTransactional from 'typeorm-transactional';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { defineJob, Handle, Job, JobHandler, provideJobs } from '../../../lib/index.js';
+import {
+  defineJob,
+  Handle,
+  Job,
+  JobDeclarationException,
+  JobHandler,
+  provideJobs,
+} from '../../../lib/index.js';
 import { drain } from '../../../lib/testing.js';
 import { boot } from '../../module/support/boot.js';
 import { createDatabase, isAvailable } from './databases.js';
@@ -37,21 +44,24 @@ describe.runIf(isAvailable('sqlite')).each(Object.entries(PACKAGES))(
   (_, { InTransaction, importsFor, managerOf }) => {
     const [First, Second] = ['first', 'second'].map((name) => defineJob(name, { steps: true }));
 
-    test('gets a warning around a handler with steps, in either order of the decorators', async () => {
-      class Orders {
-        @InTransaction() @JobHandler(First) async above() {}
-        @JobHandler(Second) @InTransaction() async below() {}
-        @JobHandler(defineJob('plain')) @InTransaction() async withoutSteps() {}
+    test('fails the boot around a handler with steps, in either order of the decorators', async () => {
+      class Above {
+        @InTransaction() @JobHandler(First) async run() {}
+      }
+      class Below {
+        @JobHandler(Second) @InTransaction() async run() {}
       }
       @Job({ steps: true })
       class Own {
         @Handle() @InTransaction() async handle() {}
       }
+      class WithoutSteps {
+        @JobHandler(defineJob('plain')) @InTransaction() async run() {}
+      }
 
-      const { log } = await boot([Orders, ...provideJobs(Own)]);
-
-      const methods = log.warnings().map((line) => /\w+\.\w+/.exec(line)[0]);
-      expect(methods.toSorted()).toEqual(['Orders.above', 'Orders.below', 'Own.handle']);
+      for (const providers of [[Above], [Below], provideJobs(Own)])
+        await expect(boot(providers)).rejects.toThrow(JobDeclarationException);
+      expect((await boot([WithoutSteps])).log.warnings()).toEqual([]);
     });
 
     test('commits inside a step before the job sleeps, and rolls back a failed attempt', async () => {

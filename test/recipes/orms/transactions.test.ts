@@ -429,7 +429,8 @@ it.each(KINDS)('joins a controlled Kysely transaction, also as MikroORM 7 holds 
   const db = openKysely(database);
   onTestFinished(() => db.destroy());
   const trx = await db.startTransaction().execute();
-  const forms = [trx, { getConnection: () => db, getTransactionContext: () => trx }];
+  const ormConnection = { commit: async () => undefined };
+  const forms = [trx, { getConnection: () => ormConnection, getTransactionContext: () => trx }];
   const push = (transaction: unknown): Promise<string> => ownQueue.push(new BookOrder(), { transaction });
   const ids = [await push(forms[0]), await push(forms[1])];
   await trx.commit().execute();
