@@ -7,6 +7,8 @@ import {
   cancelStatus,
   cancelTracked,
   claimLeftMs,
+  type JobRecord,
+  remembered,
   removeReserved,
   Tracker,
   trackingFailedJobs,
@@ -127,12 +129,15 @@ export async function deleteRecords(
   const tree = label.flow && placeOf(nativeId);
   if (tree) await binding.connection.feature(Batches).applied(tree.id);
   if (isTracked) {
-    // Only its status keeps a cancelled job that is still queued from running.
+    // Only its status keeps a cancelled job that is still queued from running. A broker may also deliver the job again after the
+    // ack, so there a hidden status stays for a few minutes.
+    const rest = (record: JobRecord) =>
+      state === 'cancelled' && binding.browser === null ? remembered(record) : null;
     const {
       written,
       view: { value },
     } = await binding.statuses.tryUpdate(nativeId, (record, view) =>
-      record?.state === state && !record.isQueued && claimLeftMs(view) === 0 ? null : undefined,
+      record?.state === state && !record.isQueued && claimLeftMs(view) === 0 ? rest(record) : undefined,
     );
     isDeleted = written === null;
     if (value !== null && value.state !== 'cancelled') return false;

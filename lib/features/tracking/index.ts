@@ -31,6 +31,7 @@ export {
   isUndoing,
   neverStored,
   rejected,
+  remembered,
   replaced,
   restored,
   resumed,
