@@ -2,6 +2,7 @@
 // An id that a call gives out is known from that moment. A crash stops a process between two requests, so the tests look there.
 import { describe, expect, it } from 'vitest';
 import { FailJobException } from '../../lib/index.js';
+import { waitFor } from '../support/eventually.js';
 import { memoryServers } from '../support/feature-fixture.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
 import { COMMITTED, memoryOutbox, OutboxFixture } from './outbox/outbox-fixture.js';
@@ -39,14 +40,17 @@ describe('the id of a child', () => {
 });
 
 describe('the id of a job that waits in a flow', () => {
-  async function begin(first = new LabelledJob('first')) {
+  async function begin(first = new LabelledJob('first'), options = {}) {
     const site = await manualSite();
     const { queue } = site.main;
     const here = { queue: site.name };
-    const flow = await queue.flow({
-      first: { job: first, ...here },
-      last: { job: new Order('last'), after: ['first'], ...here },
-    });
+    const flow = await queue.flow(
+      {
+        first: { job: first, ...here },
+        last: { job: new Order('last'), after: ['first'], ...here },
+      },
+      options,
+    );
     site.code = (_, label) => (site.ran.push(label), label);
     return { site, queue, flow, last: queue.job(flow.ids.last) };
   }
@@ -84,6 +88,23 @@ describe('the id of a job that waits in a flow', () => {
     site.start();
     await flow.wait();
     expect((await last.status()).state).toBe('waiting');
+  });
+
+  it('never looks cancelled while the failure of its dependency is counted after the deadline', async () => {
+    const { site, flow, last } = await begin(new Order('first'), { deadlineSeconds: 60 });
+    site.code = async (steps) => (
+      await steps.sleep('nap', { seconds: 120 }),
+      throwing(new FailJobException('No.'))()
+    );
+    await site.drain();
+    await site.pass(60);
+    expect(await flow.status()).toMatchObject({ state: 'failed', reason: 'deadline' });
+    const states = new Set();
+    const intercept = async (_, send) => (states.add((await last.status()).state), send());
+    site.clock.ms += 60_000;
+    site.start(site.process({ intercept }));
+    await waitFor('the count', async () => (await flow.status()).failed === 1);
+    expect([...states]).toEqual(['waiting']);
   });
 
   it.for(['flow', 'dependency'])('is cancelled with its %s', async (what) => {

@@ -24,8 +24,10 @@ export async function readHeldStatus(
     last?.state === 'waiting'
       ? last
       : await records.readPart(id, 'held', index).then((job) => job && tracker.recordOf(newJobOf(job)));
-  // Only the retry of a failed member can release a job that was skipped.
-  const isGivenUp = state === MEMBER.skipped && batch.state !== 'running' && countsOf(batch).failed === 0;
+  // Only the retry of a failed member can release a job that was skipped. The counts lag behind the states, so a pending member
+  // may be that one.
+  const { pending, failed } = countsOf(batch);
+  const isGivenUp = state === MEMBER.skipped && batch.state !== 'running' && pending + failed === 0;
   if (waiting === null || !(isGivenUp || batch.state === 'cancelled')) return waiting;
   return restored(waiting, { state: 'cancelled', finishedAt: batch.finishedAt ?? waiting.pushedAt });
 }
