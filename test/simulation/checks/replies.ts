@@ -38,6 +38,18 @@ const isUntouchedDebtor = (ledger: Ledger, job: Job, time: number) =>
   job.failures[0].at < time + 1_000 &&
   !ledger.isDisturbed(job);
 
+/** Exception: a broker cannot stop a stalled worker from listing a job that has already failed. */
+function isListedLate(ledger: Ledger, job: Job, { at, endedAt }: Action) {
+  return (
+    ledger.isBroker &&
+    ledger.isDisturbed(job) &&
+    job.firstTime('failed') <= endedAt &&
+    job.failures.some(
+      (failure) => failure.at > at && !job.runs.some((run) => run.at > endedAt && run.at < failure.at),
+    )
+  );
+}
+
 /** For each action, whether a job that it applies to has ignored it. */
 const IS_IGNORED: Record<string, Check> = {
   cancel(ledger, job, { at, endedAt }) {
@@ -61,19 +73,13 @@ const IS_IGNORED: Record<string, Check> = {
     );
   },
   clearGroup: (ledger, job, action) => !job.hasEverFailed && IS_IGNORED.clear(ledger, job, action),
-  remove: (_, job, { at, endedAt }) => job.storedAt < at && runsAfter(job, endedAt),
-  removeAll(ledger, job, action) {
+  remove(ledger, job, action) {
     const { at, endedAt } = action;
-    // Exception: a broker cannot stop a stalled worker from listing a job that has already failed.
-    const isListedLate =
-      ledger.isBroker &&
-      ledger.isDisturbed(job) &&
-      job.firstTime('failed') <= endedAt &&
-      job.failures.some(
-        (failure) => failure.at > at && !job.runs.some((run) => run.at > endedAt && run.at < failure.at),
-      );
-    return !isListedLate && IS_IGNORED.remove(ledger, job, action);
+    // After `removeAll()`, the job is unknown until it is listed.
+    if (ledger.had(job, /^removeAll/, 0, at) && isListedLate(ledger, job, action)) return false;
+    return job.storedAt < at && runsAfter(job, endedAt);
   },
+  removeAll: (ledger, job, action) => IS_IGNORED.remove(ledger, job, action),
   pause: (ledger, job, { at, endedAt }) =>
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
   retry: (ledger, job, action) => job.id === action.job.id && isStillFailed(ledger, job, action),
