@@ -11,16 +11,14 @@ import {
   SchemaOutdatedException,
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
-import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { endsWithin } from '../../internal/deadline.js';
 import { knownOptions, parseOptions } from '../../internal/options.js';
-import { onStopSignals } from '../../internal/signals.js';
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
   errorFields,
   isIsolatedProcess,
   QUEUES_EMPTY,
-  rejectionFields,
   type WorkerExitCode,
   WorkerHealthServer,
   WorkerLog,
@@ -48,10 +46,10 @@ import {
 } from './build-worker.js';
 import { NestWorkerLogger } from './default-logger.js';
 import { StoppedSchedulesModule } from './nest-schedules.js';
-import { killTimeoutSeconds, mainScript, onShutdownMessage } from './pm2.js';
-import { onFatalRejection } from './rejections.js';
+import { killTimeoutSeconds, mainScript } from './pm2.js';
+import { CLOSE_MARGIN_SECONDS, ProcessStop } from './process-stop.js';
 import { runChild } from './run-child.js';
-import type { ApplicationModule, ShutdownProgress } from './shutdown-order.js';
+import type { ApplicationModule } from './shutdown-order.js';
 import { untilEmpty } from './until-empty.js';
 import {
   createApplication,
@@ -128,14 +126,10 @@ export function exitCodeOf(error: unknown): WorkerExitCode {
 
 /** A worker is live if it polled within one lease, or within this time if the backend has no leases. */
 const LIVE_WITHIN_SECONDS = 90;
-/** The process exits this long after a second signal, whatever hangs. The docs promise 4 seconds. */
-const FORCED_END_MS = 3_500;
 /** How long providers may take to be destroyed after a forced stop. */
 const FORCED_CLOSE_MS = 1_000;
 /** How long the last spans, metrics and lines of the log may take to leave the process. */
 const FLUSH_MS = 3_000;
-/** A forced stop and the close of the application may take this long after the shutdown timeout. */
-const CLOSE_MARGIN_SECONDS = 8;
 /** How much longer than the shutdown timeout a process manager should wait. */
 const KILL_MARGIN_SECONDS = CLOSE_MARGIN_SECONDS + 2;
 
@@ -146,18 +140,9 @@ class WorkerProcess {
   readonly #given: GivenWorkerOptions;
   readonly #log: WorkerLog;
   readonly #shutdownTimeoutSeconds: number;
-  #worker: WorkerGroup | null = null;
+  readonly #stop: ProcessStop;
   /** When a worker of the flags stops fetching, they all do, so the process restarts instead of serving only some queues. */
   readonly #stopping = new AbortController();
-  #shutdown: ShutdownProgress | null = null;
-  #stopped = false;
-  /** The next signal forces the stop. That is not so after PM2's message, which an application may turn into a signal. */
-  #wasSignalled = false;
-  #forced = false;
-  #hadRejection = false;
-  #isClosing = false;
-  #deadline: NodeJS.Timeout | undefined;
-  readonly #earlyExit = Promise.withResolvers<number>();
 
   constructor(
     module: ApplicationModule,
@@ -170,51 +155,31 @@ class WorkerProcess {
     this.#given = given;
     this.#log = log;
     this.#shutdownTimeoutSeconds = withDefaults(WORKER_OPTIONS, given).shutdownTimeoutSeconds;
+    this.#stop = new ProcessStop(log, this.#shutdownTimeoutSeconds, () => this.#flushLogs());
   }
 
-  async run(): Promise<number> {
-    // Without its own listener, a process that is PID 1 in a container ignores these signals.
-    const stopListening = onStopSignals((signal) => this.#onSignal(signal));
-    const stopReceiving = onShutdownMessage(() => this.#stop('shutdown'));
-    const stopReporting = onFatalRejection((error, promise) => this.#onRejection(error, promise));
-    process.on('exit', this.#onExit);
-    try {
-      const exitCode = await Promise.race([this.#serve(), this.#earlyExit.promise]);
-      return exitCode === 0 && this.#hadRejection ? 1 : exitCode;
-    } finally {
-      stopListening();
-      stopReceiving();
-      stopReporting();
-      clearTimeout(this.#deadline);
-      process.off('exit', this.#onExit);
-    }
+  run(): Promise<number> {
+    return this.#stop.during(() => this.#serve());
   }
-
-  /** Some libraries exit on the signal that starts the shutdown, as Puppeteer does. The stack shows which one. */
-  readonly #onExit = (): void => {
-    const running = this.#worker?.status.jobs ?? [];
-    if (!this.#stopped || running.length === 0) return;
-    this.#log.worker('error', 'worker.exited', { running, stack: new Error('process.exit()').stack });
-  };
 
   async #serve(): Promise<number> {
     let app: INestApplicationContext | null = null;
     try {
       app = await this.#createApplication();
       const application = queueApplicationOf(app);
-      this.#shutdown = application.shutdown;
+      this.#stop.shutdown = application.shutdown;
       await this.#options.configure?.(app);
       if (this.#given.nestSchedules === undefined) app.get(StoppedSchedulesModule).assertNone();
       this.#flushLogs();
       const exitCode = await this.#work(application);
       await this.#close(app);
-      if (!this.#forced)
+      if (!this.#stop.isForced)
         await endsWithin(
           FLUSH_MS,
           flushTelemetry(application.settings.telemetry, this.#log).then(flushOutput),
         );
       // A second signal can arrive between the end of the worker and the start of the close.
-      return this.#forced && exitCode === 0 ? 1 : exitCode;
+      return this.#stop.isForced && exitCode === 0 ? 1 : exitCode;
     } catch (error) {
       const exitCode = exitCodeOf(error);
       this.#flushLogs();
@@ -260,10 +225,9 @@ class WorkerProcess {
     const leases = served.map(({ backend }) => backend.leaseSeconds ?? LIVE_WITHIN_SECONDS);
     const health = await this.#listen(workers, Math.max(...leases));
     try {
-      this.#worker = workers;
       const startedAt = performance.now();
       workers.start();
-      if (this.#stopped || this.#hadRejection) void workers.stop();
+      this.#stop.noteStarted(workers);
       const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
       return workers.failure?.exitCode ?? exitCode;
@@ -337,75 +301,15 @@ class WorkerProcess {
 
   /** If the application's own shutdown hooks are already closing it, this only waits for them. */
   async #close(app: INestApplicationContext): Promise<void> {
-    this.#isClosing = true;
-    this.#startDeadline();
+    this.#stop.noteClosing();
     // Hooks that got the same signal report the drain within one event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
-    const closing = this.#shutdown?.hasDrained === true ? this.#shutdown.closed : app.close();
+    const { shutdown } = this.#stop;
+    const closing = shutdown?.hasDrained === true ? shutdown.closed : app.close();
     const logged = closing.catch((error: unknown) => {
       this.#log.worker('error', 'worker.close-failed', { error: textOf(error) });
     });
-    await (this.#forced ? Promise.race([logged, sleep(FORCED_CLOSE_MS)]) : logged);
-  }
-
-  #onSignal(signal: NodeJS.Signals): void {
-    if (this.#wasSignalled) return this.#force(signal);
-    this.#wasSignalled = true;
-    this.#stop(signal);
-  }
-
-  #stop(signal: string): void {
-    if (this.#stopped) return;
-    this.#stopped = true;
-    this.#log.worker('log', 'worker.stopping', { signal });
-    this.#startDeadline();
-    void this.#worker?.stop();
-  }
-
-  /** The workers limit the time of their jobs. This limits the rest: a boot or a shutdown hook that never ends. */
-  #startDeadline(bootSeconds = this.#shutdownTimeoutSeconds): void {
-    // A worker of `QueueWorkers` can have a longer timeout than that of the flags.
-    const timeouts = this.#worker?.all().map((each) => each.shutdownTimeoutSeconds) ?? [];
-    const longest = Math.max(this.#shutdownTimeoutSeconds, ...timeouts);
-    const seconds = this.#isBooting ? bootSeconds : longest + CLOSE_MARGIN_SECONDS;
-    this.#deadline ??= setTimeout(() => this.#giveUp(seconds), Math.min(seconds * 1_000, LONGEST_TIMER_MS));
-  }
-
-  get #isBooting(): boolean {
-    return this.#worker === null && !this.#isClosing;
-  }
-
-  #giveUp(seconds: number): void {
-    const [event, phase, hooks] = this.#isBooting
-      ? (['worker.not-started', 'booting', 'factory, onModuleInit() or onApplicationBootstrap()'] as const)
-      : (['worker.close-failed', 'closing', 'shutdown hook'] as const);
-    this.#log.worker('error', event, {
-      exitCode: 1,
-      error: `The application is still ${phase} ${seconds} s after the stop began. Look for a ${hooks} that hangs.`,
-    });
-    this.#flushLogs();
-    this.#earlyExit.resolve(1);
-  }
-
-  /** Stops as a signal does. But a signal that follows is still the first, and does not force the stop. */
-  #onRejection(error: unknown, promise: object): void {
-    const running = this.#worker?.all().flatMap(({ worker }) => worker.running) ?? [];
-    this.#log.worker('error', 'worker.unhandled-rejection', rejectionFields(error, promise, running));
-    this.#flushLogs();
-    this.#hadRejection = true;
-    // The error may have cut off something for which the boot waits.
-    this.#startDeadline(FORCED_END_MS / 1_000);
-    void this.#worker?.stop();
-  }
-
-  #force(signal: NodeJS.Signals): void {
-    // Nest's own shutdown hooks send the signal once more when they are done.
-    if (this.#forced || this.#shutdown?.isClosed === true) return;
-    this.#forced = true;
-    this.#log.worker('warn', 'worker.forced', { signal });
-    setTimeout(() => this.#earlyExit.resolve(1), FORCED_END_MS).unref();
-    if (this.#worker === null || this.#shutdown?.hasDrained === true) this.#earlyExit.resolve(1);
-    else void this.#worker.forceStop();
+    await (this.#stop.isForced ? Promise.race([logged, sleep(FORCED_CLOSE_MS)]) : logged);
   }
 }
 
