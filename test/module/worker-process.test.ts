@@ -21,10 +21,8 @@ describe('a worker process', () => {
   ])(
     'under PM2 with the kill_timeout %s and the flags %j gives %i warnings',
     async (timeout, flags, count) => {
-      const { argv } = process;
-      onTestFinished(() => void ((process.argv = argv), vi.unstubAllEnvs()));
-      process.argv = ['node', '/pm2/lib/ProcessContainerFork.js'];
-      vi.stubEnv('kill_timeout', timeout);
+      onTestFinished(() => void vi.unstubAllEnvs());
+      vi.stubEnv('pm_id', '0').stubEnv('kill_timeout', timeout);
       const run = start(application(), ['--once', '--poll-timeout=0.01', ...flags]);
       await run.ended;
       expect(run.log.event('worker.killed-early')).toHaveLength(count);

@@ -32,7 +32,7 @@ export function onShutdownMessage(listener: () => void): () => void {
 
 /** How long PM2 waits for a stopping process before it kills it. It is Infinity without PM2. */
 export function killTimeoutSeconds(): number {
-  if (!PM2_WRAPPER.test(process.argv[1] ?? '')) return Infinity;
+  if (!isUnderPm2()) return Infinity;
   const { kill_timeout: own, PM2_KILL_TIMEOUT: general } = process.env;
   return (Number(own) || Number(general) || DEFAULT_KILL_TIMEOUT_MS) / 1_000;
 }
