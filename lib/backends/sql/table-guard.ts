@@ -100,7 +100,7 @@ export class TableGuard {
   /** Advances the sequences, or rejects. */
   async repair(session: SqlSession, dialect: SqlDialect): Promise<void> {
     if (!(dialect instanceof PostgresqlDialect)) return;
-    await this.#checkSequences(session, dialect);
+    await this.#advance(session, dialect);
     if (this.#behind.length > 0) throw new ServerRefused(notAdvanced(dialect, this.#behind));
   }
 
@@ -182,18 +182,19 @@ export class TableGuard {
   }
 
   /** `seen` is the identity that has led to the check. */
-  async #checkSequences(
-    session: SqlSession,
-    dialect: PostgresqlDialect,
-    seen = session.server,
-  ): Promise<Sequences> {
+  async #checkSequences(session: SqlSession, dialect: PostgresqlDialect, seen?: unknown): Promise<Sequences> {
+    const found = await this.#advance(session, dialect, seen);
+    this.#warnOnce('sequences', this.#behind.length > 0 ? [notAdvanced(dialect, this.#behind)] : []);
+    return found;
+  }
+
+  async #advance(session: SqlSession, dialect: PostgresqlDialect, seen = session.server): Promise<Sequences> {
     const found = await checkSequences(session, dialect, { repairs: true });
     this.#remember(found, [session.server, seen]);
     for (const table of found.advanced)
       this.#warn(
         `sql(): the sequence of ${dialect.tables.prefix}${table} was behind its rows, as after a move by logical replication. It has been advanced.`,
       );
-    this.#warnOnce('sequences', this.#behind.length > 0 ? [notAdvanced(dialect, this.#behind)] : []);
     return found;
   }
 
