@@ -283,7 +283,8 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     const retrying = await openRabbitMq(wire.through(vhost.url), options);
     expect(await retrying.retryAllFailed('q')).toEqual({ retried: jobs.length, duplicates: 0 });
     await retrying.close();
-    expect([...(await drain(backend, 'q')).keys()]).toEqual(jobs.map(({ id }) => id));
+    // A quorum queue that is starting rejects its first messages, which are then sent after the others.
+    expect(await drain(backend, 'q')).toEqual(new Map(jobs.map(({ id }) => [id, 1])));
     expect(await backend.retryAllFailed('q')).toEqual({ retried: 0, duplicates: 0 });
   });
 
