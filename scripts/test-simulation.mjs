@@ -21,15 +21,12 @@ export async function withSimulation(use) {
   return use(file).finally(() => rm(dirname(file), { recursive: true }));
 }
 
-/** Each seed leaves about 1 MB on the heap, so a few thousand would exceed the default limit. */
-const HEAP_LIMIT = '--max-old-space-size-percentage=75';
-
 /** However many seeds it runs, it counts as one test. With `quiet`, it prints only if it fails. */
 export async function runSimulation(flags, { quiet = false } = {}) {
   const measures = flags.includes('--coverage') && !flags.includes('--help');
   const code = await withSimulation(async (file) => {
     const env = measures ? { ...process.env, NODE_V8_COVERAGE: dirname(file) } : process.env;
-    const result = await runNode([HEAP_LIMIT, file, ...flags], { capture: quiet, env });
+    const result = await runNode([file, ...flags], { capture: quiet, env });
     if (result.code !== 0) process.stdout.write(result.output);
     return measures && result.code === 0 ? Number(!(await reportCoverage(file))) : result.code;
   });

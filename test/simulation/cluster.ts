@@ -13,6 +13,7 @@ import {
   Queue,
   QueueWorkers,
 } from '../../lib/index.js';
+import { unmanagedWorkers } from '../../lib/module/worker/until-empty.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers, SIGNALLED } from './handlers.js';
 import { broken, GRACE_MS, type Ledger, SHUTDOWN_MS } from './ledger.js';
@@ -98,6 +99,7 @@ export class Cluster {
   killAll() {
     // The library remembers each running Worker, which would keep every run in memory.
     unlinked.clear();
+    unmanagedWorkers.clear();
     for (const member of [...this.#workers, ...this.#clients.values()]) member.kill();
   }
 
