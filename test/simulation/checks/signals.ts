@@ -70,14 +70,25 @@ export function mayBeTooLate(ledger: Ledger, job: Job, signal: Action) {
   return isOverdue || mayBeFailing || waits.some((step) => timeoutOf(job, step) <= endedAt);
 }
 
-/** Exception: a job that has got a signal in its last wait for a name may have been sent more of them than it waits for. */
+/** Whether the last wait for a signal's name has got another signal. If it had timed out, a parallel wait that was still open counts. */
+function isSurplus(job: Job, sent: Action, last: StepPlan) {
+  const endOf = (step: StepPlan) => job.waits.find((wait) => wait.step === step && wait.endedAt < Infinity);
+  if (job.waits.some((wait) => wait.step === last && wait.signal)) return true;
+  const begun = job.waits.filter(({ at }) => at <= sent.endedAt).map(({ step }) => endOf(step));
+  return (
+    timeoutOf(job, last) <= sent.endedAt &&
+    begun.some((wait) => wait?.name === nameOf(sent) && wait.endedAt >= sent.at)
+  );
+}
+
+/** Exception: a job may be sent more signals than it waits for. */
 function* dropsNoSignal(ledger: Ledger, job: Job) {
   for (const sent of ledger.actionsOn(job, /^signal/)) {
     const step = lastWaitFor(job, sent);
     const isRead = job.waits.some(({ signal }) => signal === sent.signal);
     if (sent.reply === false && isRead && !sent.event.options?.key)
       yield broken`wrong-signal: ${job} gets a signal that signal() has rejected.`;
-    if (sent.reply && !isRead && step && !job.waits.some((wait) => wait.step === step && wait.signal))
+    if (sent.reply && !isRead && step && !isSurplus(job, sent, step))
       yield broken`signal-lost: signal() returns true, but ${step.name} of ${job} times out without that signal.`;
   }
 }
