@@ -52,6 +52,15 @@ export async function simulate(plan: Plan, { showsCalls = false, endStates }: Op
   return ledger;
 }
 
+/** Exception: `retryUndos()` can overtake the worker that lists the job as failed. If that worker then ends, the entry stays. */
+function isListedAfterItsUndos(ledger: Ledger, job: Job) {
+  if (!job.isListedAsFailed || job.state !== 'cancelled') return false;
+  const { at } = job.failures.at(-1);
+  const hasEndedSoon = ({ process }: Job['deliveries'][0]) =>
+    process.killedAt >= at && process.killedAt <= at + SHUTDOWN_MS;
+  return ledger.had(job, /^retryUndos$/, job.push.at, at) && job.deliveries.some(hasEndedSoon);
+}
+
 class Simulation {
   readonly #servers: Servers;
   readonly #cluster: Cluster;
@@ -206,6 +215,10 @@ class Simulation {
     if (this.#cluster.version === 'old' && ledger.jobs.some(needsSteps)) {
       this.#cluster.deploy();
       await sleep(SHUTDOWN_MS + 1_000);
+    }
+    for (const job of ledger.jobs.filter((each) => isListedAfterItsUndos(ledger, each))) {
+      this.#actions.start({ type: 'forget' }, job);
+      await sleep(1_500);
     }
     // In the other runs, retention has to deal with failed jobs.
     const failed = ledger.jobs.filter(
