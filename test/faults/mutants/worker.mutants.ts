@@ -77,7 +77,7 @@ export const workerMutants: SourceMutants = {
     patches: [code('delivery/settlement', "return { status: 'unknown', error };", 'return APPLIED;')],
     caughtBy: caughtBy(
       'settlement',
-      "a 'release' without a response is reported as unknown and sent once only",
+      'a release without a response is reported as unknown and sent once only',
     ),
   },
   'a worker reports a stale settlement as a success': {
