@@ -15,9 +15,9 @@ async function importExample({ code }: { code: string }) {
   const folder = mkdtempSync(resolve('build/guide-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'example.js');
-  writeFileSync(file, await toJavaScript(code, 'example.ts'));
+  writeFileSync(file, toJavaScript(code, 'example.ts'));
   const auth = readFileSync('test/docs/guide/status/auth.ts', 'utf8');
-  writeFileSync(join(folder, 'auth.js'), await toJavaScript(auth, 'auth.ts'));
+  writeFileSync(join(folder, 'auth.js'), toJavaScript(auth, 'auth.ts'));
   return import(file);
 }
 

@@ -1,3 +1,4 @@
+import { createRequire } from 'node:module';
 import { transformSync } from 'rolldown/utils';
 
 const compilerOptions = {
@@ -8,9 +9,9 @@ const compilerOptions = {
 };
 
 /** Compiles one TypeScript file. Oxc is far faster, but its output for decorators needs helpers that only a bundler provides. */
-export async function toJavaScript(source, fileName) {
+export function toJavaScript(source, fileName) {
   if (/^\s*@\w+\(/m.test(source)) {
-    const { default: typescript } = await import('typescript');
+    const typescript = createRequire(import.meta.url)('typescript');
     return typescript.transpileModule(source, { compilerOptions, fileName }).outputText;
   }
   const { code, errors } = transformSync(fileName, source, { lang: 'ts', target: 'es2022', tsconfig: false });

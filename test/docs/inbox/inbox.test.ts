@@ -155,12 +155,12 @@ describe.runIf(isTested('sqlite'))('the guide', () => {
   }
 
   /** Compiles a job from the first cell of a row. */
-  async function jobWith(declaration: string, name: string) {
+  function jobWith(declaration: string, name: string) {
     const source = declaration.startsWith('defineJob')
       ? `class ${name} extends ${declaration}('${name}') {}`
       : `@Job() class ${name} { constructor(${declaration.replace(/\w+:/, 'readonly $&')}) {} }`;
     const scope = { Arg, defineJob, Job, AddressDto, OrderDto };
-    const code = `${await toJavaScript(source, 'job.ts')}; return ${name};`;
+    const code = `${toJavaScript(source, 'job.ts')}; return ${name};`;
     return new Function(...Object.keys(scope), code)(...Object.values(scope));
   }
 
@@ -169,9 +169,7 @@ describe.runIf(isTested('sqlite'))('the guide', () => {
     const inbox = await openInbox();
     await inbox.insert(...rows.map(({ 2: args }, index) => ({ name: `Example${index}`, args })));
 
-    await inbox.work(
-      await Promise.all(rows.map(([, declaration], index) => jobWith(declaration, `Example${index}`))),
-    );
+    await inbox.work(rows.map(([, declaration], index) => jobWith(declaration, `Example${index}`)));
 
     const [time, pdf] = [new Date('2030-05-01T07:30:00Z'), Buffer.from('%PDF')];
     expect((await inbox.ran(rows.length)).map((job) => ({ ...job }))).toStrictEqual([

@@ -31,7 +31,7 @@ async function filesUnder(root: string, folder: string): Promise<string[]> {
 }
 
 async function compile(source: string, file: string, target: string): Promise<void> {
-  const code = await toJavaScript(source, file);
+  const code = toJavaScript(source, file);
   await replaceFile(join(target, file.replace(/\.ts$/, '.js')), code);
 }
 
