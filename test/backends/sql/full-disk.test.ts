@@ -84,7 +84,7 @@ describe('a full disk', () => {
       await queryOnce({ url: `${url}/mysql` }, 'create database shop');
       await migrateSqlQueue({ url: `${url}/shop` });
       const backend = await openBackend({ url: `${url}/shop` });
-      expect((await fill(backend, 200_000)).outcome).toMatchObject({ status: 'refused', error: NAMES_DISK });
+      expect((await fill(backend, 4_000)).outcome).toMatchObject({ status: 'refused', error: NAMES_DISK });
       expect((await backend.checkServer(USE)).write).toMatchObject({ status: 'rejecting', ...NAMES_DISK });
     },
   );

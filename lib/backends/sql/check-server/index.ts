@@ -6,6 +6,7 @@ import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { PostgresqlDialect } from '../dialects/postgresql.dialect.js';
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import {
+  insertOfJobWith,
   insertOfOneRow,
   listPermissions,
   type Permission,
@@ -130,13 +131,14 @@ class ServerCheck {
     return { status: 'rejecting', message, mend: MAKE_WRITABLE };
   }
 
-  /** Any other error, such as that of a constraint, says nothing about the disk. */
+  /** Any other response, such as the error of a constraint, says nothing about the disk. */
   async #withFullDisk(write: ProbeResult): Promise<ProbeResult> {
     if (hasFailed(write)) return write;
     try {
-      await this.inspector.useDisk();
+      await this.inspector.useDisk?.();
     } catch (error) {
       if (storageFaultOf(Object(error).cause)) return resultOfFailure(error, 'writes');
+      if (failedAs(error, 'unknown', 'unreachable')) throw error;
     }
     return write;
   }
@@ -202,6 +204,8 @@ class ServerCheck {
   #statementFor(permission: Permission): string {
     const [action, table] = permission;
     if (action === 'select') return `select 1 from ${tableName(this.dialect, table)} where 1 = 0`;
+    const { testBody } = this.inspector;
+    if (permission === PUSH && testBody !== undefined) return insertOfJobWith(this.dialect, testBody);
     return addsRow(permission)
       ? insertOfOneRow(this.dialect, permission[1])
       : statementFor(this.dialect, permission);

@@ -34,7 +34,9 @@ export interface Inspector {
    * Writes more than fits into the pages that the tables have, and keeps none of it. A small test row passes on a full disk
    * while real jobs fail.
    */
-  useDisk(): Promise<unknown>;
+  useDisk?(): Promise<unknown>;
+  /** An expression for the body of the test job, if that job tests the disk instead. */
+  readonly testBody?: string;
   /** Says who holds the lock that a statement on this table has met. */
   holderOf(table: Table): Promise<Lock>;
   /** Finds what keeps jobs from being stored or seen without failing the probe's statements. `needed` are among the `tables`. */

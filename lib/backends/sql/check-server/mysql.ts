@@ -4,11 +4,11 @@ import type { MysqlDialect } from '../dialects/mysql.dialect.js';
 import { all, first, isTrue, type Statement, type Values } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
-import { insertOfJobWith, type Table } from '../permissions.js';
+import type { Table } from '../permissions.js';
 import { failedAs } from '../server-errors.js';
+import { storageFaultOf } from '../storage-errors.js';
 import {
   describeConnection,
-  DISK_TEST_BYTES,
   FETCH_SECONDS,
   type FoundLock,
   HELD_SECONDS,
@@ -27,6 +27,11 @@ const TIMEOUTS = `set session lock_wait_timeout = ${LOCK_WAIT_MS / 1_000} /*M! ,
 const SAMPLES = 3;
 
 export class MysqlInspector implements Inspector {
+  /**
+   * A row of half a page meets a full disk when real jobs do. It must not be larger: InnoDB would store it on pages of its own,
+   * and aborts the server if it then lacks the room to roll that back.
+   */
+  readonly testBody = "rpad('{}', 7600, ' ')";
   private readonly onSession: OnSession;
 
   constructor(
@@ -47,11 +52,6 @@ export class MysqlInspector implements Inspector {
 
   attempt(sql: string): Promise<ProbeResult> {
     return this.onSession((session) => timeAndRollBack(session, sql));
-  }
-
-  /** InnoDB frees the pages at the rollback. */
-  useDisk(): Promise<unknown> {
-    return this.attempt(insertOfJobWith(this.dialect, `rpad('{}', ${DISK_TEST_BYTES}, ' ')`));
   }
 
   /** The probe commits nothing, so only other connections show this. */
@@ -150,7 +150,7 @@ export class MysqlInspector implements Inspector {
     try {
       return await this.onSession((session) => first(session, statement, { schema, ...values }));
     } catch (error) {
-      if (failedAs(error, 'forbidden', 'schema', 'refused')) return undefined;
+      if (failedAs(error, 'forbidden', 'schema', 'refused') && !storageFaultOf(error.cause)) return undefined;
       throw error;
     }
   }
