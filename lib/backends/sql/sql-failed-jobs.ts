@@ -72,7 +72,7 @@ export class SqlFailedJobs {
   /** Oldest first. It stops at the job that was newest at the start, so a job that fails again is not retried twice. */
   async retryAll(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {
     const counts = { retried: 0, duplicates: 0 };
-    const last = Number((await this.#read('lastFailed'))[0]?.['seq'] ?? 0);
+    const last = await this.#lastPosition();
     for (let after = 0; after < last;) {
       const range = { after, last, limit: FAILED_BATCH_SIZE };
       const seqs = seqsOf(await this.#read(...ofQueue('oldestFailed', queue, range)));
@@ -92,14 +92,16 @@ export class SqlFailedJobs {
     return (await this.#deletions.add({ id })) || (await this.#write('forgetFailed', { id })) > 0;
   }
 
-  flush(queue?: string): Promise<number> {
-    return deleteInBatches(FAILED_BATCH_SIZE, (limit) =>
+  async flush(queue?: string): Promise<number> {
+    const flushed = await deleteInBatches(FAILED_BATCH_SIZE, (limit) =>
       this.#write(...ofQueue('flushFailed', queue, { limit })),
     );
+    if (flushed === 0) await this.#assertVisible();
+    return flushed;
   }
 
   async flushBefore(time: Date, queue?: string): Promise<number> {
-    const last = Number((await this.#read('lastFailed'))[0]?.['seq'] ?? 0);
+    const last = await this.#lastPosition();
     let flushed = 0;
     for (let after = 0; after < last;) {
       const [statement, range] = ofQueue('oldestFailed', queue, { after, last, limit: FAILED_BATCH_SIZE });
@@ -116,6 +118,19 @@ export class SqlFailedJobs {
       after = batch.lastRead ?? last;
     }
     return flushed;
+  }
+
+  /** Returns 0 if there is no failed job. */
+  async #lastPosition(): Promise<number> {
+    const last = Number((await this.#read('lastFailed'))[0]?.['seq'] ?? 0);
+    if (last === 0) await this.#assertVisible();
+    return last;
+  }
+
+  #assertVisible(): Promise<void> {
+    return this.#run((session, dialect) =>
+      this.#client.guard.assertNotHidden(session, dialect, 'failed_jobs'),
+    );
   }
 
   /** `change` returns the ids that it has changed. It gets no job that is stored twice or has another serial. */

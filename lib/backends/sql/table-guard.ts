@@ -3,6 +3,7 @@ import { endsWithin } from '../../internal/deadline.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
 import type { CallersTransaction, SqlDialect } from './dialects/sql-dialect.js';
 import type { SqlRow, SqlSession } from './executor/sql-executor.js';
+import type { Table } from './permissions.js';
 import { checkRowSecurity, describeRowSecurity, type RowSecurity } from './row-security.js';
 import {
   checkSequences,
@@ -45,7 +46,7 @@ export class TableGuard {
   #checkedServer: unknown;
   #behind: readonly NumberedTable[] = [];
   #policies: unknown = null;
-  #hiddenJobs: RowSecurity | undefined;
+  #blockingPolicies: RowSecurity | undefined;
   #joinedCheck: Promise<Sequences | null> | undefined;
 
   constructor(warn: (message: string) => void) {
@@ -54,7 +55,7 @@ export class TableGuard {
 
   /** True while fetches are rejected. */
   get stopsFetches(): boolean {
-    return this.#hiddenJobs !== undefined || this.#behindFor('fetch').length > 0;
+    return this.#blockingPolicies !== undefined || this.#behindFor('fetch').length > 0;
   }
 
   /** Wraps the work of a session. It must apply all of its writes or none, because it runs again after a repair. */
@@ -104,6 +105,14 @@ export class TableGuard {
     if (this.#behind.length > 0) throw new ServerRefused(notAdvanced(dialect, this.#behind));
   }
 
+  /** Rejects if a table only looks empty, because row-level security lets this user see or delete none of its rows. */
+  async assertNotHidden(session: SqlSession, dialect: SqlDialect, table: Table): Promise<void> {
+    if (!(dialect instanceof PostgresqlDialect)) return;
+    const [finding] = await checkRowSecurity(session, dialect, table);
+    if (finding?.denied.some((command) => command === 'select' || command === 'delete'))
+      throw new ServerRefused(describeRowSecurity(finding));
+  }
+
   async #run<T>(
     session: SqlSession,
     dialect: PostgresqlDialect,
@@ -124,7 +133,7 @@ export class TableGuard {
   }
 
   async #fetch<T>(session: SqlSession, dialect: PostgresqlDialect, work: Work<T>): Promise<T> {
-    if (this.#hiddenJobs !== undefined) await this.#checkPolicies(session, dialect, this.#policies);
+    if (this.#blockingPolicies !== undefined) await this.#checkPolicies(session, dialect, this.#policies);
     for (;;) {
       try {
         return await work(this.#watchingPolls(session), dialect);
@@ -206,21 +215,23 @@ export class TableGuard {
     for (const server of [found.server, ...aliases]) this.#servers.add(server);
   }
 
-  /** Rejects if this user could fetch no job, or could not delete the jobs that it has run. */
+  /** Rejects if this user could fetch no job, could not delete the jobs that it has run, or would run those of a paused queue. */
   async #checkPolicies(session: SqlSession, dialect: PostgresqlDialect, policies: unknown): Promise<void> {
     // The inbox reports its own.
     const findings = (await checkRowSecurity(session, dialect)).filter(
       ({ topic, level }) => level !== 'ok' && topic !== 'inbox',
     );
     this.#policies = policies;
-    this.#hiddenJobs = findings.find(
-      ({ topic, denied }) => topic === 'jobs' && denied.some((command) => command !== 'insert'),
+    this.#blockingPolicies = findings.find(
+      ({ topic, denied }) =>
+        (topic === 'jobs' || topic === 'paused_queues') && denied.some((command) => command !== 'insert'),
     );
     this.#warnOnce(
       'policies',
-      findings.filter((finding) => finding !== this.#hiddenJobs).map(describeRowSecurity),
+      findings.filter((finding) => finding !== this.#blockingPolicies).map(describeRowSecurity),
     );
-    if (this.#hiddenJobs !== undefined) throw new ServerRefused(describeRowSecurity(this.#hiddenJobs));
+    if (this.#blockingPolicies !== undefined)
+      throw new ServerRefused(describeRowSecurity(this.#blockingPolicies));
   }
 
   #warnOnce(kind: 'sequences' | 'policies', messages: readonly string[]): void {

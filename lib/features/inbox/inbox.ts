@@ -2,6 +2,7 @@ import {
   type InboxTable,
   inboxTableOf,
   InvalidQueueArgumentException,
+  ServerRefused,
   settingOf,
 } from '../../contract/index.js';
 import type { JobDefinition } from '../../jobs/index.js';
@@ -24,12 +25,16 @@ export class Inbox implements WorkerFeature {
     return table?.isEnabled ? table : null;
   }
 
-  /** Whether a row with one of the names could be converted now. */
+  /** Whether a row with one of the names could be converted now. Rejects while row-level security may hide such a row. */
   async hasRowsFor(names: readonly string[]): Promise<boolean> {
     const { table } = this;
     if (table === null || names.length === 0) return false;
     if ((await table.listNew(names, 1)).rows.length > 0) return true;
-    return (await table.listDue({ names, queues: [], graceMs: 0, limit: 1 })).rows.length > 0;
+    if ((await table.listDue({ names, queues: [], graceMs: 0, limit: 1 })).rows.length > 0) return true;
+    const finding = await table.checkRowSecurity();
+    if (finding?.level === 'problem')
+      throw new ServerRefused(`The ${finding.message}. To fix it, ${finding.mend}.`);
+    return false;
   }
 
   inWorker(worker: WorkerContext): Feature {

@@ -52,6 +52,41 @@ describe.runIf(isTested('postgres'))('row-level security', () => {
     await expect(backend.reserve(['mail'], 1)).rejects.toMatchObject(refusal);
   });
 
+  it('lets no job of a paused queue run if it hides the pause', async () => {
+    const { backend, execute } = await open();
+    await backend.store([newJob()]);
+    await backend.pauseQueue('mail');
+    await execute(enable('paused_queues'));
+    await expect(backend.reserve(['mail'], 1)).rejects.toMatchObject({ message: naming('paused_queues') });
+    expect((await backend.checkServer(USE)).write.status).toBe('rejecting');
+  });
+
+  it('is named by the counts of a process that cannot fetch, until it is fixed', async () => {
+    const { backend, execute, user } = await open();
+    await backend.store([newJob()]);
+    await execute(enable('jobs'));
+    for (const call of [
+      () => backend.reserve(['mail'], 1),
+      () => backend.count('mail'),
+      () => backend.countReady('mail', 1),
+    ])
+      await expect(call()).rejects.toMatchObject({ message: naming('jobs') });
+    await execute(`create policy queue on kinetis_queue_jobs to ${user} using (true)`);
+    expect(await backend.count('mail')).toMatchObject({ ready: 1 });
+  });
+
+  it.each([
+    ['clear', 'jobs', ['mail']],
+    ['clearMatching', 'jobs', ['mail', { group: 'a' }]],
+    ['retryAllFailed', 'failed_jobs', []],
+    ['flushFailed', 'failed_jobs', []],
+  ])('is named by %s(), which would find nothing', async (method, table, args) => {
+    const { backend, execute } = await open();
+    await backend[method](...args);
+    await execute(enable(table));
+    await expect(backend[method](...args)).rejects.toMatchObject({ message: naming(table) });
+  });
+
   it('is named by a rejected push, also in a transaction', async () => {
     const { backend, execute, openOrm } = await open();
     await execute(enable('jobs'));
@@ -72,7 +107,7 @@ describe.runIf(isTested('postgres'))('row-level security', () => {
 
   it('is a problem of the server check on each table that is in use, and a warning of the worker', async () => {
     const { backend, execute, warnings } = await open({ limits: { other: { concurrency: 5 } } });
-    for (const table of TABLES.slice(1)) {
+    for (const table of TABLES.filter((name) => name !== 'jobs' && name !== 'paused_queues')) {
       await execute(enable(table));
       const { write } = await backend.checkServer(USE);
       expect(write).toMatchObject({ status: 'rejecting', message: naming(table) });

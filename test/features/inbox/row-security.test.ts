@@ -1,6 +1,10 @@
+import { Module } from '@nestjs/common';
 import { describe, expect, it } from 'vitest';
-import { defineJob } from '../../../lib/index.js';
+import { defineJob, JobHandler, KinetisQueueModule } from '../../../lib/index.js';
+import { sql } from '../../../lib/sql.js';
 import { commandLine } from '../../cli/support/command-line.js';
+import { provider } from '../../module/support/boot.js';
+import { start } from '../../module/support/run.js';
 import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
 import { openInbox, openSecuredInbox } from './inbox-fixture.js';
@@ -41,6 +45,21 @@ async function doctor({ connection: { user, password = '', host, port, database 
 }
 
 describe.runIf(isTested('postgres'))('row-level security on the inbox', () => {
+  it('does not let --stop-when-empty report an empty queue', async () => {
+    const { owner, worker } = await openSecuredInbox();
+    await owner.insert(invoice(1));
+    @Module({
+      imports: [
+        KinetisQueueModule.forRoot({
+          connections: { default: sql({ connection: worker.connection, inbox: true }) },
+        }),
+      ],
+      providers: [provider(JobHandler(Invoice), () => undefined)],
+    })
+    class AppModule {}
+    expect(await start(AppModule, ['--stop-when-empty', '--max-connection-failures=2']).ended).toBe(69);
+  });
+
   it.for(Object.entries(BLOCKING))(
     'with %s is reported, and the row runs after the fix',
     async ([, [sqlFor, named]]) => {
