@@ -1,4 +1,4 @@
-import { settingsKey } from '../internal/settings-key.js';
+import { type BySource, settingsKey } from '../internal/settings-key.js';
 import type { Capabilities } from './capabilities.js';
 import type { ChunkRequest } from './chunk-turns.js';
 import type { RawHeader } from './envelope.js';
@@ -170,13 +170,31 @@ export type BackendFactory = {
  * Backends with equal `settings` are interchangeable, so one that keeps its jobs in memory passes none. The others pass their
  * options and also what they have read from them, because an instance of a class can change between two calls.
  */
-export function withIdentity(factory: BackendFactory, settings?: object): BackendFactory {
-  const identity = new Identity(settings && settingsKey(settings));
-  return Object.assign(factory, { identity });
+export function withIdentity(
+  factory: BackendFactory,
+  settings?: object,
+  bySource?: BySource,
+): BackendFactory {
+  return Object.assign(factory, { identity: new Identity(settings, bySource) });
 }
 
 class Identity {
-  constructor(readonly key: string | undefined) {}
+  readonly key: string | undefined;
+  /** It is private, so that a log of the backend shows no password. */
+  readonly #settings: object | undefined;
+
+  constructor(settings: object | undefined, bySource: BySource | undefined) {
+    this.key = settings && settingsKey(settings, bySource);
+    this.#settings = settings;
+  }
+
+  static settingsOf(identity: object): object | undefined {
+    return #settings in identity ? identity.#settings : undefined;
+  }
+}
+
+export function comparedSettingsOf(factory: BackendFactory): object | undefined {
+  return Identity.settingsOf(identityOf(factory));
 }
 
 /** Returns what interchangeable backends have in common, or undefined for a backend that equals only itself. */

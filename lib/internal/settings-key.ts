@@ -5,7 +5,7 @@ const serials = new WeakMap<object, number>();
 let lastSerial = 0;
 
 /** Says whether the function in a property equals any other with the same source code. */
-type BySource = (property: string, value: unknown) => boolean;
+export type BySource = (property: string, value: unknown) => boolean;
 
 /**
  * Returns the same string for settings that are equal now. The order of properties does not count, and neither do those that

@@ -31,6 +31,7 @@ test.for(
   Object.entries({
     certificates: () => ({ tls: { ca: [Buffer.from('a')] }, retryStrategy }),
     'an inline retryStrategy': () => ({ retryStrategy: () => 1 }),
+    'an inline retryStrategy in redis()': () => redis({ options: { retryStrategy: () => 1 } }),
     sentinels: () => ({ name: 'main', sentinels: [{ host: '127.0.0.1', port: 1 }] }),
     redis: () => redis({ db: 1, password: String, limits: { a: { concurrency: 1 } } }),
     sql: () => sql({ url: `${url}?sslmode=require` }),
@@ -77,6 +78,14 @@ test('a function that can choose the server is not shared, and a warning names i
   expect(warn.mock.calls.map(([message]) => message)).toEqual([
     expect.stringContaining('checkServerIdentity'),
   ]);
+});
+
+test('a warning also names such a function in the options of a backend', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  const backend = () => redis({ db: 7, password: () => 'secret' });
+  expect(await isShared(backend(), backend())).toBe(false);
+  expect(warn.mock.calls.map(([message]) => message)).toEqual([expect.stringContaining('password')]);
 });
 
 test('settings count as they were when they were used', async () => {

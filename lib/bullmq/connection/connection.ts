@@ -2,6 +2,7 @@ import type { RedisClient } from '../../backends/redis/open-client.js';
 import { impatientRedis } from '../../backends/redis/redis.js';
 import {
   type BackendFactory,
+  comparedSettingsOf,
   GIVEN_FEATURES,
   hasStateStore,
   identityOf,
@@ -66,7 +67,7 @@ interface SharedClient {
   readonly opening: Promise<QueueClient>;
   /** By queue, and then by `retryStrategy`. Two of those with the same source code can make calls wait for different times. */
   readonly bindings: Map<string, Map<unknown, SharedBinding>>;
-  readonly functions: UnsharedFunctions | undefined;
+  readonly functions: UnsharedFunctions;
   users: number;
   release(): Promise<void>;
 }
@@ -101,9 +102,7 @@ function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): S
   const shared: SharedClient = clients.get(key) ?? {
     opening: open(isBackend(connection) ? connection : redisOf(connection, lockMs)),
     bindings: new Map(),
-    functions: isBackend(connection)
-      ? undefined
-      : new UnsharedFunctions({ options: connection['options'] ?? connection, lockMs }),
+    functions: new UnsharedFunctions(settingsOf(connection, lockMs)),
     users: 0,
     async release() {
       const client = await shared.opening.catch(() => null);
@@ -116,7 +115,7 @@ function shareClient(connection: ConnectionOptions, lockMs = DEFAULT_LOCK_MS): S
   };
   if (!clients.has(key)) {
     announceReleases(shared).catch(() => undefined);
-    for (const other of clients.values()) shared.functions?.warnIfApartFrom(other.functions);
+    for (const other of clients.values()) shared.functions.warnIfApartFrom(other.functions);
   }
   // A later object must not inherit the error of an earlier one.
   shared.opening.catch(forget);
@@ -145,6 +144,14 @@ function clientsLike(connection: ConnectionOptions): Map<string, SharedClient> {
   const backend = isBackend(connection) ? backendsOf(connection)['default'] : undefined;
   if (backend === undefined || settingsKeyOf(backend) !== undefined) return clientsOfServers;
   return clientsByBackend.getOrInsert(identityOf(backend), new Map());
+}
+
+function settingsOf(connection: ConnectionOptions, lockMs: number): object {
+  if (!isBackend(connection)) return { options: connection['options'] ?? connection, lockMs };
+  return Object.entries(backendsOf(connection)).map(([name, backend]) => [
+    name,
+    comparedSettingsOf(backend) ?? settingsKey(identityOf(backend)),
+  ]);
 }
 
 /** The lease is a setting of the backend, so each `lockDuration` needs a client. */
