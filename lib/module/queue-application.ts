@@ -117,6 +117,8 @@ export class QueueApplication
     assertKnownConnections(this.#modules, settings.connections);
     this.#schedules = discoverSchedules(this.#modules, settings.connections);
     this.children = createChildPool(settings.isolation, this.connections, isWorkerProcess(this.#modules));
+    // A message during the boot must keep the worker from starting.
+    this.#listenToPm2();
   }
 
   /** Read this only after all providers exist, because handlers depend on them. */
@@ -134,6 +136,8 @@ export class QueueApplication
   }
 
   async onModuleInit(): Promise<void> {
+    // The listener would keep a script without a worker from ending.
+    if (!this.hasWorkerOption) this.#ignorePm2();
     await checkNest(this.#modules, this.#moduleRef);
     this.jobs.scopes.plainProviders = await checkPlainProviders(this.#modules, this.#moduleRef, this.logger);
     for (const definition of this.jobs.registry.definitions()) this.assertStateStore(definition);
@@ -151,15 +155,14 @@ export class QueueApplication
 
   onWorkerStarted(): void {
     this.#hookCheck ??= setTimeout(() => this.#warnOfMissingShutdownHooks(), HOOK_CHECK_DELAY_MS).unref();
-    // Nest's shutdown hooks ignore this message, so PM2 would kill the process in the middle of a job.
-    if (isUnderPm2()) this.#stopReceiving ??= onShutdownMessage(() => void this.workers.stop());
+    this.#listenToPm2();
   }
 
   /** Next, Nest waits for the requests in flight. They may still push, but must not wait for a job that may never run. */
   beforeApplicationShutdown(): void {
     clearTimeout(this.#tableCheck);
     clearTimeout(this.#hookCheck);
-    this.#stopReceiving?.();
+    this.#ignorePm2();
     for (const connection of this.connections.all()) connection.rejectWaits();
   }
 
@@ -202,6 +205,17 @@ export class QueueApplication
   workerDependencies(options: { readonly joinsTransaction: boolean }) {
     const telemetry = this.settings.telemetry ?? null;
     return { ...this.jobs, telemetry, ...mikroOrmContext(this.#modules, options) };
+  }
+
+  /** Nest's shutdown hooks ignore PM2's message, so PM2 would kill the process in the middle of a job. A worker process listens itself. */
+  #listenToPm2(): void {
+    if (isUnderPm2() && !isWorkerProcess(this.#modules))
+      this.#stopReceiving ??= onShutdownMessage(() => void this.workers.stop());
+  }
+
+  #ignorePm2(): void {
+    this.#stopReceiving?.();
+    this.#stopReceiving = undefined;
   }
 
   #discover(): ApplicationJobs {

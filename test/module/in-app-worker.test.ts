@@ -95,6 +95,20 @@ describe('the worker inside the application', () => {
     expect(process.listenerCount('message')).toBe(listeners);
   });
 
+  test("does not start if PM2's shutdown message comes during the boot", async () => {
+    vi.stubEnv('pm_id', '0');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const app = await application({}, async (context) => (sendFromParent('shutdown'), memory()(context)));
+    expect(
+      app
+        .get(QueueApplication)
+        .workers.all()
+        .filter(({ isStarted }) => isStarted),
+    ).toEqual([]);
+    expect(await app.get(Queue).size()).toBe(1);
+    await app.close();
+  });
+
   test('watches the queues that its options name', async () => {
     const app = await application({ queues: ['mail'] });
     const journal = app.get(Journal);

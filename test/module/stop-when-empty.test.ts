@@ -1,5 +1,5 @@
 import { Module } from '@nestjs/common';
-import { beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { Queue as BullQueue, Worker } from '../../lib/bullmq.js';
 import {
   ConnectionFailed,
@@ -11,7 +11,6 @@ import {
   SchemaOutdatedException,
 } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
-import { unmanagedWorkers } from '../../lib/module/worker/until-empty.js';
 import { eventually } from '../support/eventually.js';
 import { memoryServers, type Servers, wrap } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
@@ -19,9 +18,6 @@ import { passInSteps, useVirtualTime } from '../support/time.js';
 import { newJob, openClient, range } from '../support/worker/client.js';
 import { provider } from './support/boot.js';
 import { start } from './support/run.js';
-
-// Other test files of this process may have left a Worker running, to stand for a crash.
-beforeAll(() => unmanagedWorkers.clear());
 
 const close = async () => undefined;
 

@@ -2,7 +2,6 @@
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as bullmq from '../../lib/bullmq.js';
-import { unlinked } from '../../lib/bullmq/running/native-handlers.js';
 import {
   connectQueue,
   JobFailedPermanently,
@@ -13,7 +12,6 @@ import {
   Queue,
   QueueWorkers,
 } from '../../lib/index.js';
-import { unmanagedWorkers } from '../../lib/module/worker/until-empty.js';
 import { clock, HOST, moveTo, Process, runIn } from './clock.js';
 import { Handlers, SIGNALLED } from './handlers.js';
 import { broken, GRACE_MS, type Ledger, SHUTDOWN_MS } from './ledger.js';
@@ -97,9 +95,6 @@ export class Cluster {
   }
 
   killAll() {
-    // The library remembers each running Worker, which would keep every run in memory.
-    unlinked.clear();
-    unmanagedWorkers.clear();
     for (const member of [...this.#workers, ...this.#clients.values()]) member.kill();
   }
 

@@ -1,5 +1,7 @@
 // One run: faults, recovery, the operator's repair, and retention.
+import { unlinked } from '../../lib/bullmq/running/native-handlers.js';
 import { connectQueue } from '../../lib/index.js';
+import { unmanagedWorkers } from '../../lib/module/worker/unmanaged-workers.js';
 import { Actions } from './actions.js';
 import { audit, auditRetention, auditStarts } from './audit.js';
 import { checkAll, isUnfinished } from './checks/index.js';
@@ -47,6 +49,9 @@ export async function simulate(plan: Plan, { showsCalls = false, endStates }: Op
     if (!hasEnded) ledger.report(broken`busy-loop: The run does not come to an end.`);
   } finally {
     for (const cleanUp of drill?.cleanUps ?? []) cleanUp();
+    // The library remembers each running Worker, which would keep every run in memory.
+    unlinked.clear();
+    unmanagedWorkers.clear();
     process.off('unhandledRejection', onError).off('uncaughtException', onError);
   }
   return ledger;

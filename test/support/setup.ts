@@ -1,6 +1,7 @@
 import 'reflect-metadata';
 import { configureGlobal } from 'fast-check';
 import { afterAll, beforeEach } from 'vitest';
+import { unmanagedWorkers } from '../../lib/module/worker/unmanaged-workers.js';
 import { cancelLeftoverTimers } from './leftover-timers.js';
 import { showOutputOnFailure } from './quiet-output.js';
 
@@ -12,3 +13,5 @@ beforeEach(showOutputOnFailure);
 
 // This hook is registered first, so it runs after those of the test file.
 afterAll(() => cancelLeftoverTimers());
+// A test may leave a Worker running, to stand for a crash. A later runWorker() would wait for it.
+afterAll(() => unmanagedWorkers.clear());

@@ -8,7 +8,8 @@ import { unlessAborted } from '../../internal/time.js';
 import { withDefaults } from '../../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../../module/configuration/worker-options.js';
 import { type HostDependencies, workerNameOf } from '../../module/worker/build-worker.js';
-import { unmanagedWorkers } from '../../module/worker/until-empty.js';
+import { isUnderPm2, onShutdownMessage } from '../../module/worker/pm2.js';
+import { isProcessStopping, unmanagedWorkers } from '../../module/worker/unmanaged-workers.js';
 import { isIsolatedProcess, type LiveOptions, QueueWorker, type WorkerLogger } from '../../worker/index.js';
 import { ProcessorRunner } from '../running/processor-runner.js';
 import { UNORDERED } from '../connection/calls.js';
@@ -148,7 +149,12 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
   async run(): Promise<void> {
     if (this.isRunning()) throw new Error('Worker is already running.');
     if (this.#running !== undefined || this.closing) return;
+    // Nest's shutdown hooks ignore this message, so PM2 would kill the process in the middle of a job.
+    const stopReceiving = isUnderPm2()
+      ? onShutdownMessage(() => void this.close().catch(this.emitAsError))
+      : undefined;
     await (this.#running = this.#run().finally(() => {
+      stopReceiving?.();
       unlinked.delete(this);
       unmanagedWorkers.delete(this);
       this.#running = this.#native = undefined;
@@ -237,15 +243,17 @@ export class Worker<Data = Untyped, Result = Untyped, Name extends string = stri
         prepared.catch((error: unknown) => (this.closing ? null : Promise.reject(error))),
         this.closeController.signal,
       )) ?? [];
-    if (binding === undefined || this.closing) return;
+    if (binding === undefined || this.closing || isProcessStopping()) return;
     void warnOfLeftBehind(binding, this.qualifiedName, this.closeController.signal);
     this.#idleTimer = setTimeout(() => void this.#checkDrained().catch(this.emitAsError), IDLE_MS);
     const worker = this.#build(binding, handlers);
     this.#native = worker;
-    const watched = { worker, connection: binding.connection, queues: [this.nativeName] };
+    const ended = worker.run();
+    const watched = { worker, ended, connection: binding.connection, queues: [this.nativeName] };
     unmanagedWorkers.set(this, () => ({ ...watched, isPaused: this.#isPaused }));
-    const { exitCode, reason, error } = await worker.run();
-    if (exitCode !== 0 && !this.closing) throw error ?? new Error(`The worker stopped, because ${reason}.`);
+    const { exitCode, reason, error } = await ended;
+    if (exitCode !== 0 && !this.closing && !isProcessStopping())
+      throw error ?? new Error(`The worker stopped, because ${reason}.`);
   }
 
   #build(binding: QueueBinding, native: HostDependencies | undefined): QueueWorker {

@@ -4,6 +4,7 @@ import { rejectionFields, type WorkerLog } from '../../worker/index.js';
 import { onShutdownMessage } from './pm2.js';
 import { onFatalRejection } from './rejections.js';
 import type { ShutdownProgress } from './shutdown-order.js';
+import { UnmanagedStop } from './unmanaged-workers.js';
 import type { WorkerGroup } from './worker-group.js';
 
 /** The process exits this long after a second signal, whatever hangs. The docs promise 4 seconds. */
@@ -15,6 +16,7 @@ export const CLOSE_MARGIN_SECONDS = 8;
 export class ProcessStop {
   /** Set it once the application exists. */
   shutdown: ShutdownProgress | null = null;
+  readonly unmanaged: UnmanagedStop;
   readonly #log: WorkerLog;
   readonly #shutdownTimeoutSeconds: number;
   readonly #flushLogs: () => void;
@@ -29,6 +31,7 @@ export class ProcessStop {
   #deadline: NodeJS.Timeout | undefined;
 
   constructor(log: WorkerLog, shutdownTimeoutSeconds: number, flushLogs: () => void) {
+    this.unmanaged = UnmanagedStop.forProcess(shutdownTimeoutSeconds);
     this.#log = log;
     this.#shutdownTimeoutSeconds = shutdownTimeoutSeconds;
     this.#flushLogs = flushLogs;
@@ -53,6 +56,7 @@ export class ProcessStop {
       stopReceiving();
       stopReporting();
       clearTimeout(this.#deadline);
+      this.unmanaged.dispose();
       process.off('exit', this.#onExit);
     }
   }
@@ -86,7 +90,7 @@ export class ProcessStop {
     this.#isRequested = true;
     this.#log.worker('log', 'worker.stopping', { signal });
     this.#startDeadline();
-    void this.#workers?.stop();
+    void (this.#workers ?? this.unmanaged).stop();
   }
 
   /** The workers limit the time of their jobs. This limits the rest: a boot or a shutdown hook that never ends. */
@@ -122,7 +126,7 @@ export class ProcessStop {
     this.#hadRejection = true;
     // The error may have cut off something for which the boot waits.
     this.#startDeadline(FORCED_END_MS / 1_000);
-    void this.#workers?.stop();
+    void (this.#workers ?? this.unmanaged).stop();
   }
 
   #force(signal: NodeJS.Signals): void {

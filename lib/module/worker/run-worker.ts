@@ -212,6 +212,7 @@ class WorkerProcess {
     const plans = planWorkers(application, this.#given);
     for (const { connection } of plans) connection.assertDelivers();
     workers.add(plans, this.#stopping);
+    workers.unmanaged = this.#stop.unmanaged;
     this.#stopping.signal.addEventListener('abort', () => workers.stopFetching());
     // The restart must not wait for longer than the shutdown timeout.
     workers.onFailure = () => void workers.stop();
@@ -230,7 +231,9 @@ class WorkerProcess {
       this.#stop.noteStarted(workers);
       const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
-      return workers.failure?.exitCode ?? exitCode;
+      const { unmanaged } = this.#stop;
+      await unmanaged.drain();
+      return workers.failure?.exitCode ?? (unmanaged.wasForced ? 1 : exitCode);
     } finally {
       await health?.close();
     }

@@ -2,26 +2,14 @@ import { QueueServerException } from '../../contract/index.js';
 import { DemandMeter } from '../../features/demand/index.js';
 import { Inbox } from '../../features/inbox/index.js';
 import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
-import type { QueueConnection } from '../../queue/index.js';
-import type { QueueWorker, WorkerLog } from '../../worker/index.js';
+import type { WorkerLog } from '../../worker/index.js';
+import { unmanagedWorkers, type WatchedWorker } from './unmanaged-workers.js';
 import type { WorkerGroup } from './worker-group.js';
 
 const CHECK_INTERVAL_MS = 500;
 /** On SQL a check reads the backlog. So a long backlog that waits for its rate is checked less often. */
 const REST = { msPerJob: 0.1, longestMs: 10_000 };
 const OUTAGE_BACKOFF = { firstMs: CHECK_INTERVAL_MS, longestMs: 10_000, jitter: true };
-
-interface WatchedWorker {
-  readonly worker: QueueWorker;
-  readonly connection: QueueConnection;
-  readonly queues: readonly string[];
-  readonly isPaused: boolean;
-  /** The names whose inbox rows it converts. A worker of the BullMQ classes has none. */
-  readonly jobNames?: readonly string[];
-}
-
-/** The running workers of the BullMQ classes, which belong to no application. A function returns null while its worker connects. */
-export const unmanagedWorkers = new Map<object, () => WatchedWorker | null>();
 
 interface UntilEmptyOptions {
   readonly signal: AbortSignal;

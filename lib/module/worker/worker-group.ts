@@ -4,6 +4,7 @@ import { buildWorker, type WorkerHost, type WorkerPlan } from './build-worker.js
 import { checkDeadLetters } from './dead-letter-check.js';
 import type { NestWorkerLogger } from './default-logger.js';
 import { ManagedWorker } from './running-worker.js';
+import type { UnmanagedStop } from './unmanaged-workers.js';
 
 /** All workers of one application: those of its options or flags, and those that `QueueWorkers` has started. */
 export class WorkerGroup {
@@ -15,6 +16,8 @@ export class WorkerGroup {
   isConfigured = false;
   /** Called when a worker has ended with a failure. */
   onFailure: (() => void) | undefined;
+  /** In a worker process, the workers of the BullMQ classes stop with this group. */
+  unmanaged: UnmanagedStop | undefined;
   readonly #logger: NestWorkerLogger;
   readonly #workers = new Set<ManagedWorker>();
   /** A failure counts until the application calls `stop()` on that worker. */
@@ -126,6 +129,7 @@ export class WorkerGroup {
   stopFetching(): void {
     this.#phase = 'closing';
     for (const { worker } of this.#workers) worker.stopFetching();
+    void this.unmanaged?.drain();
   }
 
   /** Also waits for the workers that start meanwhile. */
@@ -137,12 +141,13 @@ export class WorkerGroup {
   async stop(): Promise<void> {
     this.stopSignal.receive();
     this.#phase = 'closing';
-    await Promise.all([...this.#workers].map((worker) => worker.drain()));
+    await Promise.all([...[...this.#workers].map((worker) => worker.drain()), this.unmanaged?.stop()]);
     await this.host.children?.close();
   }
 
   async forceStop(): Promise<void> {
-    await Promise.all([...this.#workers].map(({ worker }) => worker.forceStop()));
+    const own = [...this.#workers].map(({ worker }) => worker.forceStop());
+    await Promise.all([...own, this.unmanaged?.forceStop()]);
   }
 
   #start(worker: ManagedWorker): void {

@@ -10,7 +10,6 @@ import {
   memory,
   provideJobs,
 } from '../../../lib/index.js';
-import { unmanagedWorkers } from '../../../lib/module/worker/until-empty.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 import { BoardFixture } from '../../bull-board/support/board-fixture.js';
 import { commandLine } from '../../cli/support/command-line.js';
@@ -155,7 +154,6 @@ describe.runIf(isTested('sqlite'))('waiting rows', () => {
       providers: [provider(JobHandler(Mail), handle)],
     })
     class AppModule {}
-    unmanagedWorkers.clear();
     expect(await start(AppModule, ['--stop-when-empty']).ended).toBe(0);
     expect([handle.mock.calls.length, await waiting()]).toEqual([2, 3]);
   });

@@ -1,11 +1,9 @@
 // The job schedulers and flows of the BullMQ classes.
 import { FlowProducer, Queue, UnrecoverableError, Worker } from '../../../lib/bullmq.js';
-import { unlinked } from '../../../lib/bullmq/running/native-handlers.js';
 import { sleep } from '../clock.js';
 import type { Drill } from './drill.js';
 
 function startWorker(drill: Drill, onJob?: (job) => Promise<unknown>) {
-  drill.cleanUps.push(() => unlinked.clear());
   const processor = async (job) => {
     await onJob?.(job);
     return drill.work(job.data).catch(() => Promise.reject(new UnrecoverableError('Planned.')));

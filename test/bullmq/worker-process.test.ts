@@ -1,0 +1,93 @@
+// @module-tag no-server
+import { Module } from '@nestjs/common';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Queue, Worker } from '../../lib/bullmq.js';
+import { KinetisQueueModule, memory, provideJobs } from '../../lib/index.js';
+import { sleep } from '../../lib/internal/time.js';
+import { Journal, Note } from '../module/support/jobs.js';
+import { sendFromParent, start } from '../module/support/run.js';
+import { useVirtualTime } from '../support/time.js';
+
+useVirtualTime();
+
+/** Three jobs wait. As in `@nestjs/bullmq`, a provider creates the Worker during the boot, and closes it in the last hook. */
+async function setUp({ jobSeconds, bootSeconds = 0 }) {
+  const connection = memory();
+  const queue = new Queue('mail', { connection });
+  onTestFinished(() => queue.close());
+  await queue.addBulk([1, 2, 3].map((data) => ({ name: 'send', data })));
+  const journal: string[] = [];
+  const started = Promise.withResolvers<void>();
+  const processor = async ({ data }) => {
+    journal.push(`started ${data}`);
+    started.resolve();
+    await sleep(jobSeconds * 1_000);
+    journal.push(`ended ${data}`);
+  };
+  let worker: Worker;
+  const hooks = {
+    async onModuleInit() {
+      await sleep(bootSeconds * 1_000);
+      worker = new Worker('mail', processor, { connection }).on('error', (error) =>
+        journal.push(error.message),
+      );
+      await sleep(bootSeconds * 1_000);
+    },
+    onModuleDestroy: () => journal.push('destroyed'),
+    onApplicationShutdown: () => worker.close(),
+  };
+  @Module({
+    imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
+    providers: [Journal, ...provideJobs(Note), { provide: 'hooks', useValue: hooks }],
+  })
+  class AppModule {}
+  return { AppModule, hooks, queue, journal, started: started.promise };
+}
+
+describe('a Worker in a worker process', () => {
+  test('finishes its job after a signal, before the providers are destroyed', async () => {
+    const { AppModule, journal, started } = await setUp({ jobSeconds: 5 });
+    const run = start(AppModule);
+    await Promise.all([started, run.app]);
+    process.emit('SIGTERM', 'SIGTERM');
+    expect(await run.ended).toBe(0);
+    expect(journal).toEqual(['started 1', 'ended 1', 'destroyed']);
+  });
+
+  test('has its job requeued at the shutdown timeout', async () => {
+    const { AppModule, queue, journal, started } = await setUp({ jobSeconds: 1_000 });
+    const run = start(AppModule, ['--shutdown-timeout=2']);
+    await Promise.all([started, run.app]);
+    process.emit('SIGTERM', 'SIGTERM');
+    expect(await run.ended).toBe(1);
+    expect(journal).toEqual(['started 1', 'destroyed']);
+    expect(await queue.getJobCounts('waiting', 'active')).toMatchObject({ waiting: 3, active: 0 });
+    expect(run.log.event('worker.close-failed')).toEqual([]);
+  });
+
+  test('finishes a long job after a limit of the process', async () => {
+    const { AppModule, journal } = await setUp({ jobSeconds: 60 });
+    expect(await start(AppModule, ['--max-time=1', '--shutdown-timeout=2']).ended).toBe(0);
+    expect(journal).toEqual(['started 1', 'ended 1', 'destroyed']);
+  });
+
+  test('starts no job if the signal has come before it exists', async () => {
+    const { AppModule, journal } = await setUp({ jobSeconds: 1, bootSeconds: 4 });
+    const run = start(AppModule);
+    await sleep(1_000);
+    process.emit('SIGTERM', 'SIGTERM');
+    expect(await run.ended).toBe(0);
+    expect(journal).toEqual(['destroyed']);
+  });
+});
+
+test("a Worker in any process finishes its job after PM2's shutdown message, and starts no other", async () => {
+  vi.stubEnv('pm_id', '0');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const { hooks, journal, started } = await setUp({ jobSeconds: 5 });
+  await hooks.onModuleInit();
+  await started;
+  sendFromParent('shutdown');
+  await sleep(20_000);
+  expect(journal).toEqual(['started 1', 'ended 1']);
+});
