@@ -24,7 +24,7 @@ interface Parts {
 
 /** The features of one worker, in the order in which their hooks are called. */
 export function workerFeatures(
-  { connection, features = [] }: WorkerDependencies,
+  { connection, listeners, features = [] }: WorkerDependencies,
   worker: WorkerContext,
   { alone, chunks, slots, redeliveries, unstarted }: Parts,
 ): readonly Feature[] {
@@ -39,7 +39,7 @@ export function workerFeatures(
     crashLimit(options.crashAllowance, backend.capabilities, log),
     alone,
     chunks,
-    failedJobHook(connection, log),
+    failedJobHook(connection, listeners, log),
     runTimers(connection, log),
     showQueues(connection, worker),
     pausedQueues(backend, options.queues, log),

@@ -1,6 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { ConnectionFailed, type QueueLimits } from '../../../lib/contract/index.js';
+import { JobFailedPermanently } from '../../../lib/events/index.js';
 import { sleep } from '../../../lib/internal/time.js';
 import { Job } from '../../../lib/jobs/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
@@ -110,6 +111,18 @@ describe('an ordered group', { tags: ['no-server'] }, () => {
     const { fixture } = await open();
     await fixture.push('fails', IN_A);
     expect(await msUntilNext(fixture, hook)).toBe(ms);
+  });
+
+  it('waits for a listener of the failure too', async () => {
+    const { fixture } = await open();
+    await fixture.queue.pushMany([new LabelledJob('fails'), new LabelledJob('next')], IN_A);
+    fixture.listener = () => sleep(5_000);
+    const running = fixture.worker({ concurrency: 3, maxJobs: 2 }, [JobFailedPermanently]).run();
+    await passInSteps(4);
+    expect(fixture.begun).toEqual(['fails']);
+    await passInSteps(3);
+    expect(fixture.begun).toEqual(['fails', 'next']);
+    await running;
   });
 
   it('goes on after the bound if the release is lost', async () => {
