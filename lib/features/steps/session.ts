@@ -79,11 +79,11 @@ export class Session {
   #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
   readonly #cursorMoves: CursorMoves;
-  readonly #writes = new Batcher<JournalEntry, void>({
+  readonly #writes = new Batcher<{ readonly entry: JournalEntry; readonly bytes: number }, void>({
     overlap: 'never',
     maxSize: MAX_PAGE_BYTES,
-    sizeOf: (entry) => Buffer.byteLength(JSON.stringify(entry)),
-    send: (entries) => this.appendAll(entries).then(() => []),
+    sizeOf: ({ bytes }) => bytes,
+    send: (writes) => this.appendAll(writes.map(({ entry }) => entry)).then(() => []),
   });
 
   constructor(
@@ -226,11 +226,12 @@ export class Session {
   }
 
   /** The entry is encrypted once, because a repeated write must have the same text. */
-  append(entry: JournalEntry): Promise<void> {
-    return this.#writes.add({
-      ...encryptEntry(this.keyring, entry),
-      ...this.#quotedBy(errorIn(entry)),
-    });
+  async append(plain: JournalEntry): Promise<void> {
+    const entry = { ...encryptEntry(this.keyring, plain), ...this.#quotedBy(errorIn(plain)) };
+    const bytes = Buffer.byteLength(JSON.stringify(entry));
+    // Parallel steps all start below the limit. Their values would fill the heap while they wait for their writes.
+    if (bytes > LARGE_RECORD_LENGTH && isValueWithoutUndo(plain)) this.assertRoom('steps.run()');
+    await this.#writes.add({ entry, bytes });
   }
 
   /** A replay gets a stored error or cursor without reading the result from which a secret in it has come. */
@@ -370,6 +371,7 @@ export class Session {
   assertRoom(call: string): void {
     const maxBytes = this.delivery.job.body.steps?.maxBytes ?? Infinity;
     let { bytes } = this.journal;
+    for (const { request } of this.#writes.waiting) bytes += request.bytes;
     if (this.#largeOutcomes.size > 0)
       for (const { child } of this.journal.openChildren) bytes += this.#largeOutcomes.get(child) ?? 0;
     if (bytes <= maxBytes || this.isUndoing) return;
@@ -402,6 +404,10 @@ export class Session {
     this.delivery.abort(cause);
     return (this.#broken ??= new Interruption(cause.message, { cause }));
   }
+}
+
+function isValueWithoutUndo(entry: JournalEntry): boolean {
+  return 'type' in entry && entry.type === 'run' && entry.state === 'succeeded' && !entry.hasUndo;
 }
 
 function errorIn(entry: JournalEntry): unknown {

@@ -1,5 +1,6 @@
 // @module-tag no-server
 import { expect, test, vi } from 'vitest';
+import { sleep } from '../../../lib/internal/time.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { type Code, manualSite } from './support.js';
 
@@ -31,6 +32,21 @@ test('a job starts no step beyond the limit, fails and is undone', async () => {
   await site.pass(2);
   expect(await job.status()).toMatchObject({ state: 'failed', error: { name: 'InvalidStepException' } });
   expect(site.ran).toEqual([...Array(135).fill('page'), 'undo first']);
+});
+
+test('parallel steps store no large value beyond the limit, unless an undo needs it', async () => {
+  const site = await manualSite();
+  const job = await site.begin(async (steps) => {
+    const pages = Array.from({ length: 200 }, (_, number) => steps.run(`page-${number}`, () => page(number)));
+    const later = () => sleep(50).then(() => page(0));
+    await Promise.all([
+      ...pages,
+      steps.run('last', later, { undo: (value) => site.ran.push(`undo ${value.length}`) }),
+    ]);
+  });
+  await site.pass(2);
+  expect(await job.status()).toMatchObject({ state: 'failed', error: { name: 'InvalidStepException' } });
+  expect(site.ran).toEqual(['undo 250000']);
 });
 
 test('the results of children count towards the limit', async () => {
