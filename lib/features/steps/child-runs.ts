@@ -38,7 +38,7 @@ export async function admitChild(
   if (choice === 'run') return undefined;
   if (choice === 'refuse') {
     const error = new FailJobException(
-      `This child cannot run alone, because the work of its parent ${above} is undone. Retry that job.`,
+      `This child cannot run alone, because the work of its parent ${above} is undone. Retry that job, once no other job has its unique key.`,
     );
     return { action: 'fail', cause: 'fatal', error };
   }
