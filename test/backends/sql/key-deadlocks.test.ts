@@ -52,8 +52,9 @@ describeOnEachServer('transactions that only push', (driver) => {
       const [one, other] = [await begin(), await begin()];
       const statuses = [await push(one, 0), await push(other, 2)];
       statuses.push(...(await Promise.all([push(one, 3), push(other, 1)])));
-      statuses.push(await push(one, null), await push(other, null), await push(null, null));
-      expect(statuses.flat()).toEqual(Array(7).fill('applied'));
+      expect(statuses.flat()).toEqual(Array(4).fill('applied'));
+      const withoutKeys = [await push(one, null), await push(other, null), await push(null, null)];
+      expect(withoutKeys.flat()).toEqual(Array(3).fill('applied'));
       await Promise.all([one.commit(), other.commit()]);
       expect(await push(null, 0, 1, 2, 3)).toEqual(Array(4).fill('duplicate'));
       expect(await backend.count('mail')).toMatchObject({ ready: 7 });

@@ -91,6 +91,7 @@ export const rabbitMqMutants: SourceMutants = {
         'if (this.#isLocked || this.channel.closed) return false;',
         'if (this.#isLocked) return false;',
       ),
+      code('settle', '    if (receipt.channel.closed) return STALE;\n', ''),
     ],
     caughtBy: caughtBy('lost: ack after its channel was closed is stale and reaches nobody'),
   },

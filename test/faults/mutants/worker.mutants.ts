@@ -82,7 +82,7 @@ export const workerMutants: SourceMutants = {
   },
   'a worker reports a stale settlement as a success': {
     patches: [code('delivery/settlement', 'if (unconfirmed === null)', 'if (false)')],
-    caughtBy: caughtBy('settlement', "a stale 'release' is only reported as lost, and the worker goes on"),
+    caughtBy: caughtBy('settlement', 'a stale release is only reported as lost, and the worker goes on'),
   },
   'a worker spends an attempt on a job that it requeues': {
     patches: [
