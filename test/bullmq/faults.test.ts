@@ -61,6 +61,20 @@ describe('in an outage', () => {
   });
 });
 
+test('a slow upsert does not make the next job of its scheduler start early', async () => {
+  const start = await openServer();
+  const queue = start(async (name, call) => (name === 'removeJob' && (await sleep(500)), call())).queue();
+  const dueAt = Date.now() + 1_500;
+  for (const data of ['old', 'new'])
+    await queue.upsertJobScheduler('a', { every: 60_000, startDate: dueAt }, { data });
+  const [job] = await once(
+    start().worker(async () => Date.now()),
+    'completed',
+  );
+  expect(job.data).toBe('new');
+  expect(job.returnvalue).toBeGreaterThanOrEqual(dueAt);
+});
+
 describe('after a lost reply', () => {
   /** Runs a program once for each of its writes, whose reply is then lost. */
   async function atEachWrite(program: (process, arm: () => void) => Promise<void>) {

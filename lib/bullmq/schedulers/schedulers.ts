@@ -60,12 +60,19 @@ const repeatIn = (template?: JobTemplate | null) => labelOf(template?.body.metad
 const pushesAhead = (binding: QueueBinding, state: ScheduleState) =>
   binding.browser !== null && !state.paused;
 
+/**
+ * `decide` gets the store's clock, which keeps running. A delay that counts from the time of the read would be too short
+ * by the time that the decision has taken, and the job would start early.
+ */
 function changeScheduler<Decision extends schedules.ScheduleDecision>(
   { connection, queue }: QueueBinding,
   id: string,
-  decide: (stored: ScheduleState | null, now: number) => Promise<Decision>,
+  decide: (stored: ScheduleState | null, storeTime: () => number) => Promise<Decision>,
 ): Promise<Decision> {
-  return connection.feature(Scheduler).updateAndPush(scheduleNameOf(queue, id), decide);
+  return connection.feature(Scheduler).updateAndPush(scheduleNameOf(queue, id), (stored, now) => {
+    const readAt = performance.now();
+    return decide(stored, () => now + Math.floor(performance.now() - readAt));
+  });
 }
 
 /** Replaces the scheduler's next job and returns the new one, or undefined if the scheduler has ended. */
@@ -78,7 +85,8 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
   await warnOfCronDifference(given.pattern);
   const repeat = repeatIn(template);
   const order = binding.events.nextOrder();
-  const decision = await changeScheduler(binding, id, async (stored, now) => {
+  const decision = await changeScheduler(binding, id, async (stored, storeTime) => {
+    const now = storeTime();
     const old = repeatIn(stored?.template);
     const mayReplace = stored !== null && pushesAhead(binding, stored);
     const before = mayReplace ? await schedules.withdrawLatest(connection.feature(Tracker), stored) : stored;
@@ -113,7 +121,7 @@ export async function upsertScheduler(queue: QueueBase, binding: QueueBinding, s
     const added = await withRun(queue, binding, state, {
       id,
       at,
-      now,
+      now: storeTime(),
       repeat: { ...given, ...repeat, count },
       telemetry: source.telemetry,
     });
@@ -220,7 +228,7 @@ export async function advanceScheduler(
 ) {
   const id = job.repeatJobKey as string;
   const name = scheduleNameOf(binding.queue, id);
-  const decision = await changeScheduler(binding, id, async (stored, now) => {
+  const decision = await changeScheduler(binding, id, async (stored, storeTime) => {
     const latest = stored && latestOf(stored);
     if (stored === null || latest?.id !== nativeId) return { state: undefined };
     // A job that the timer has pushed has only the options of the template.
@@ -237,7 +245,7 @@ export async function advanceScheduler(
       id,
       at,
       repeat,
-      now,
+      now: storeTime(),
       telemetry: job.opts.telemetry,
     });
     return { state: added?.state ?? state, added };
@@ -261,13 +269,13 @@ export async function restoreNextJob(
   const { value: notes } = await binding.notes.read(nativeId);
   // If an attempt has cancelled the job and then conflicts, the job must be forgotten even if the next attempt changes nothing.
   let cleared: schedules.Firing | undefined;
-  await changeScheduler(binding, id, async (stored, now) => {
+  await changeScheduler(binding, id, async (stored, storeTime) => {
     if (stored === null || latestOf(stored)?.id !== nativeId) return { state: undefined };
     const state = await schedules.withdrawLatest(binding.connection.feature(Tracker), stored);
     cleared = state === stored ? undefined : latestOf(stored);
     const repeat = label.opts.repeat ?? repeatIn(state.template);
     const { telemetry } = withShownContext(label.opts);
-    const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now, telemetry };
+    const run = cleared && { id, at: cleared.at, dueAt: at, repeat, now: storeTime(), telemetry };
     const added = run && (await withRun(queue, binding, state, run, notes ?? undefined));
     return { state: added?.state };
   });
