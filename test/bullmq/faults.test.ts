@@ -1,12 +1,12 @@
 // @module-tag no-server
 import { once } from 'node:events';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import type { Queue } from '../../lib/bullmq.js';
-import { ConnectionFailed, connectQueue, OutcomeUnknown, ServerRefused } from '../../lib/index.js';
+import { Queue, Worker } from '../../lib/bullmq.js';
+import { ConnectionFailed, connectQueue, memory, OutcomeUnknown, ServerRefused } from '../../lib/index.js';
 import { DeadlineExceeded } from '../../lib/internal/deadline.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred } from '../support/eventually.js';
-import type { Interceptor } from '../support/feature-fixture.js';
+import { type Interceptor, wrap } from '../support/feature-fixture.js';
 import { never, slow } from '../support/site.js';
 import { useVirtualTime } from '../support/time.js';
 import { openServer } from './support/server.js';
@@ -73,6 +73,32 @@ test('a slow upsert does not make the next job of its scheduler start early', as
   );
   expect(job.data).toBe('new');
   expect(job.returnvalue).toBeGreaterThanOrEqual(dueAt);
+});
+
+test('with a separate store, a retried completed job runs once although a request of the retry arrives late', async () => {
+  const [jobs, state] = await Promise.all(
+    [{ stateStore: 'state' }, {}].map((each) => memory(each)({ warn() {} })),
+  );
+  let [delaysStore, lateRequest, runs] = [false, undefined, 0];
+  const intercept: Interceptor = async (name, call) => {
+    if (name !== 'store' || !delaysStore) return call();
+    [delaysStore, lateRequest] = [false, call];
+    return [{ status: 'unknown', error: new OutcomeUnknown('No reply.') }];
+  };
+  const connection = { default: () => wrap(jobs, {}, intercept), state: () => state };
+  const queue = new Queue('mail', { connection }).on('error', () => undefined);
+  const worker = new Worker('mail', async () => void (runs += 1), { connection }).on(
+    'error',
+    () => undefined,
+  );
+  const [job] = await Promise.all([queue.add('a', {}, { jobId: 'one' }), once(worker, 'completed')]);
+  delaysStore = true;
+  await job.retry('completed');
+  await sleep(1_000);
+  await lateRequest();
+  await sleep(1_000);
+  await Promise.all([worker.close(), queue.close()]);
+  expect(runs).toBe(2);
 });
 
 describe('after a lost reply', () => {

@@ -5,14 +5,15 @@ import {
   inKnownQueue,
   InvalidQueueArgumentException,
   keepsFailedJobs,
+  type NewJob,
   UnserializableJobException,
 } from '../../contract/index.js';
 import { type KeyRule, Keys } from '../../features/keys/index.js';
 import { RetriedChildren, Steps } from '../../features/steps/index.js';
 import { Tracker, trackingFailedJobs, untilSettled } from '../../features/tracking/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
-import { requestOf } from '../../queue/index.js';
-import { JOBS_IN_TURN, type Place } from '../connection/calls.js';
+import { requestOf, type StoreJobs } from '../../queue/index.js';
+import { isOutage, JOBS_IN_TURN, type Place } from '../connection/calls.js';
 import type { FinishedStatus, Notes, QueueBinding } from '../connection/queue-binding.js';
 import { deadLetters, type JobEntry, findNative, hasEnded, hasSameEnd } from './find-jobs.js';
 import { unsupported, USE_FLOWS } from './job-options.js';
@@ -143,12 +144,22 @@ async function replace(binding: QueueBinding, entry: JobEntry, source: SourceJob
   };
   const { job, options } = storedJobOf(binding.queue, source);
   const request = requestOf('retry()', { job, ...options, delaySeconds: 0 }, {});
-  const pushed = await connection.pusher.push(request, (jobs, given) =>
-    connection.feature(Keys).store(jobs, given, rule),
-  );
+  let isReplyLost = false;
+  // A request without a reply may still be applied. If the repeated retry added a copy with another id, both would run.
+  const store: StoreJobs = (jobs, given) =>
+    binding.calls.outlast(async () => {
+      const mayBeStored = isReplyLost && binding.browser !== null;
+      if (mayBeStored && (await findNative(binding, (jobs[0] as NewJob).id))) return [{ status: 'applied' }];
+      const outcomes = await connection.feature(Keys).store(jobs, given, rule);
+      const [outcome] = outcomes;
+      isReplyLost ||= outcome?.status === 'unknown';
+      if (outcome && 'error' in outcome && isOutage(outcome.error)) throw outcome.error;
+      return outcomes;
+    });
+  const pushed = await connection.pusher.push(request, store);
   // A caller that has lost also cleans up, because the winner may have crashed.
   await deleteJob(binding, entry);
-  return pushed !== null;
+  return pushed !== null || isReplyLost;
 }
 
 export function resetsOf({ resetAttemptsMade, resetAttemptsStarted }: RetryOptions): Notes {
