@@ -1,14 +1,14 @@
 // What producers and operators do, through the public API.
 import { inspect } from 'node:util';
 import { defineJob, QueueException } from '../../lib/index.js';
+import { BULLMQ_ADDS, BULLMQ_CHANGES, isAboutState } from './bullmq-calls.js';
 import { clock, HOST, moveTo, runIn, sleep } from './clock.js';
 import type { Cluster } from './cluster.js';
 import { type Action, broken, type Job, type Ledger } from './ledger.js';
-import { isTracked, type JobPlan, type PlannedEvent, VOCABULARY } from './plan.js';
+import { isTracked, type JobPlan, type PlannedEvent, SCHEDULE_RUNS, VOCABULARY } from './plan.js';
 import type { Servers } from './servers.js';
 
 export const CALLBACKS = ['onSuccess', 'onFailure', 'onFinish'];
-export const SCHEDULE_RUNS = 3;
 const QUEUE = { queue: 'default' };
 /** It stands for every class, and leads to the connection `other`. */
 const Elsewhere = defineJob('elsewhere', { connection: 'other', aliases: VOCABULARY.jobs });
@@ -100,8 +100,9 @@ export class Actions {
   start(event: PlannedEvent, target = this.ledger.named(event.target).at(-1)) {
     const { ledger } = this;
     const { type, by, jobs, options } = event;
-    const job = type in ON_JOB ? target : undefined;
-    if (type in ON_JOB && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
+    const isOnJob = type in ON_JOB || type === 'updateData';
+    const job = isOnJob ? target : undefined;
+    if (isOnJob && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
     if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
     if (type in RESUMES && type !== 'removeAll')
       runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
@@ -138,10 +139,13 @@ export class Actions {
       const { queue, admin, clearable, schedules, bull } = client;
       const handle = job && queue.job(job.id, options?.isElsewhere && Elsewhere);
       const given = { ...options, queue, admin, clearable, schedules, bull, cluster, action, job, handle };
-      action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type])(given));
+      if (options?.method) action.reply = await this.#callBullMq(client, action);
+      else action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type])(given));
     } catch (error) {
       const hasCause = error.name === REFUSALS[type] || ledger.wasHeldUp(process, action.at, clock.now, 1);
-      if (!(error instanceof QueueException && hasCause) && !process.isRetired)
+      // A fault can delay a call until its job has moved on.
+      const isTooLate = options?.method && isAboutState(error) && ledger.faults.length > 0;
+      if (!(error instanceof QueueException && hasCause) && !isTooLate && !process.isRetired)
         ledger.report(broken`internal-error: ${title} threw ${error}`);
       action.hasThrown = true;
       return ledger.note(`${title} throws ${error.name}: ${error.message.slice(0, 80)}`);
@@ -153,6 +157,18 @@ export class Actions {
         ledger.onMoment(each, type === 'result' ? type : 'reply');
     const pushed = jobs?.[0].awaited && ledger.withId(action.reply[0]).find(({ plan }) => isTracked(plan));
     if (pushed) this.start({ type: 'result', by: event.by }, pushed);
+  }
+
+  async #callBullMq({ bull, flowProducer }, action: Action) {
+    const { jobs: plans, options } = action.event;
+    const given = { ...options, bull, flowProducer, job: action.job, plans };
+    if (!plans) return BULLMQ_CHANGES[options.method](given).then(() => true);
+    for (const plan of plans) this.ledger.expect(plan, action);
+    const ids = await BULLMQ_ADDS[options.method](given);
+    // A job that the call has dropped is in no request.
+    for (const [index, id] of ids.entries())
+      if (!plans[index].options.jobId) this.ledger.job(id, plans[index]);
+    return ids;
   }
 
   /** Returns the id that the caller gets for each job. */

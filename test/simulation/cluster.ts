@@ -61,7 +61,8 @@ export class Cluster {
     const connection = this.servers.connectionsOf(member);
     member.ready = moveTo(member).then(async () => {
       const bull = this.usesBullMq && new bullmq.Queue('bull', { connection }).on('error', () => undefined);
-      return Object.assign(await connectQueue(connection, { logger: this.#logger }), { bull });
+      const flowProducer = () => new bullmq.FlowProducer({ connection }).on('error', () => undefined);
+      return Object.assign(await connectQueue(connection, { logger: this.#logger }), { bull, flowProducer });
     });
     this.#clients.set(name, member);
     return member;

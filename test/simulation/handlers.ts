@@ -126,9 +126,12 @@ export class Handlers {
     return this.#result(job, delivery);
   }
 
-  async process({ data }, signal: AbortSignal) {
-    const [job] = this.ledger.named(data.name);
-    await this.#run({ job, type: 'handler' }, job.plan, signal).catch((error) => {
+  async process({ id, data }, signal: AbortSignal) {
+    // A scheduler adds several jobs from one plan. The retry of a completed job adds a copy with the same id.
+    const job = this.ledger
+      .named(data.name)
+      .findLast(({ shownId, deliveries }) => shownId === id && deliveries.length > 0);
+    await this.#run({ job, type: 'handler', isUpdated: data.isUpdated }, job.plan, signal).catch((error) => {
       throw error instanceof FailJobException ? new UnrecoverableError('Planned.') : new Error('Planned.');
     });
     return this.#result(job);

@@ -71,6 +71,8 @@ export interface Run {
   at: number;
   endedAt: number;
   outcome?: string;
+  /** It has got the data of `updateData()`. */
+  isUpdated?: true;
   /** The secrets that its error quotes. */
   quoted?: string;
   abortedAt: number;
@@ -152,6 +154,8 @@ export class Job {
   isUncertain = false;
   purgedBy?: { hasWarnedOfClear?: boolean };
   scheduledAt?: number;
+  /** The id that the BullMQ classes show, once it is stored. */
+  shownId?: string;
   /** The progress that its handler reported last. */
   progress?: string;
   /** What `delivery.results()` returned. */
@@ -368,7 +372,9 @@ export class Ledger {
   #mayChange({ type, job: target, endedAt, reply, event }: Action, job: Job) {
     if ([false, 'missing', 'duplicate'].includes(reply)) return false;
     if (type.endsWith('Group')) return event.options.group === job.plan.options.group;
-    if (['remove', 'removeAll', 'retryJobs'].includes(type) !== job.isBullMq) return false;
+    const isOfBullMq =
+      ['remove', 'removeAll', 'retryJobs'].includes(type) || event.options?.method !== undefined;
+    if (isOfBullMq !== job.isBullMq) return false;
     const isRetryable =
       (job.hasEverFailed && job.failedAt <= endedAt) ||
       (type.startsWith('retry') &&
@@ -378,6 +384,9 @@ export class Ledger {
     if (/^(retry\w*|forget|flush)$/.test(type) && !isRetryable) return false;
     // The retry of a child retries an ancestor that was undone.
     if (type === 'retry' && target.ancestry.includes(job)) return true;
+    // The removal of a parent removes its children.
+    if (type === 'remove' && target.push === job.push && target.plan.options.after?.includes(job.name))
+      return true;
     if (type === 'remove' && job.plan.options.jobId) return target.key === job.key;
     return target === undefined || (type.endsWith('batch') ? target.push === job.push : target.id === job.id);
   }

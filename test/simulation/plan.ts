@@ -31,6 +31,9 @@ export const SCENE_VOCABULARY = {
   encryption: words('encrypted missing-key unmarked-worker from-chunk from-flow from-child from-result'),
 };
 
+/** Each schedule ends after this many jobs. */
+export const SCHEDULE_RUNS = 3;
+
 /** The version of a worker that belongs to another application. */
 export const STRANGER = 'stranger';
 

@@ -9,7 +9,7 @@ import {
 } from '../../lib/index.js';
 import { failedSettlement, failedWrite } from '../../lib/contract/index.js';
 import { Random } from '../support/random.js';
-import { clock, HOST, moveTo, type Process, runIn } from './clock.js';
+import { clock, EPOCH, HOST, moveTo, type Process, runIn } from './clock.js';
 import { broken, type Job, type Ledger } from './ledger.js';
 import type { Fault } from './plan.js';
 import { encryptionOf, leakIn } from './secrets.js';
@@ -324,7 +324,12 @@ export class Servers {
     const { ledger } = this;
     const jobIn = ({ body }) => {
       const envelope = JSON.parse(body);
-      return ledger.job(envelope.id, envelope.args.data);
+      const job = ledger.job(envelope.id, envelope.args.data);
+      if (job.isBullMq) {
+        job.shownId = JSON.parse(envelope.metadata.bullmq).id ?? job.id;
+        if (envelope.schedule) job.scheduledAt = envelope.schedule.at - EPOCH;
+      }
+      return job;
     };
     if (this.showsCalls && (!POLLS.test(method) || (reply?.records ?? reply)?.length > 0))
       ledger.note(

@@ -82,7 +82,7 @@ class Simulation {
     this.#cluster = new Cluster(
       ledger,
       this.#servers,
-      plan.events.some(({ type }) => type === 'add'),
+      plan.events.some(({ type, options }) => type === 'add' || options?.method),
     );
     this.#actions = new Actions(ledger, this.#servers, this.#cluster);
   }

@@ -2,6 +2,7 @@
 import type { Ledger } from '../ledger.js';
 import { attemptsAreExact } from './attempts.js';
 import { batchStatesAreExact, dependentsWait } from './batch-states.js';
+import { completedJobsRunAgain, treesAreWhole } from './bullmq.js';
 import { badJobsFailAlone } from './crashes.js';
 import { backlogsShrink, burstsAreExact, burstsJoinLiveJobs } from './debounce.js';
 import { batchesEnd, hooksHoldGroups, orderInGroups, retriesKeepOrder } from './groups.js';
@@ -28,7 +29,7 @@ export const GUARANTEES = {
   'Nothing is stranded':
     'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt not-repaired',
   'Replies are true':
-    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
+    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored reschedule-ignored update-ignored unschedule-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
   'One owner of a key':
     'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found burst-split',
   'A finished step stays finished':
@@ -44,10 +45,19 @@ export const GUARANTEES = {
 };
 
 /** These find what has yet to happen. */
-const LIVENESS = [jobsEnd, debtsArePaid, batchesEnd, schedulesFire, lastPushesRun, callsReturn];
+const LIVENESS = [
+  jobsEnd,
+  debtsArePaid,
+  batchesEnd,
+  schedulesFire,
+  lastPushesRun,
+  callsReturn,
+  treesAreWhole,
+];
 const SAFETY = [
   outcomesAgree,
   repliesAreTrue,
+  completedJobsRunAgain,
   keysHaveOneOwner,
   duplicatesHaveHolders,
   stepsStayFinished,

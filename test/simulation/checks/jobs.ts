@@ -1,5 +1,5 @@
 // Each job ends, at the right time and for a reason.
-import { broken, GRACE_MS, type Job, type Ledger } from '../ledger.js';
+import { type Action, broken, GRACE_MS, type Job, type Ledger } from '../ledger.js';
 import { isTracked, STRANGER } from '../plan.js';
 import { OUTDATED_WORKER, redacted } from '../secrets.js';
 import { waitAfter } from './attempts.js';
@@ -32,6 +32,11 @@ export function mayBeRemoved(ledger: Ledger, job: Job, time = Infinity): boolean
   if (ledger.had(job, isClearable ? /^(cancel|clear|remove)/ : /^(cancel|remove)/, own.at, time)) return true;
   if (mayMissOwner(ledger, job) && ledger.pushesOf(job.key).some(({ replaces }) => replaces)) return true;
   if (isDroppedLate(ledger, job)) return true;
+  // BullMQ stores the next job of a scheduler ahead, and removes it with the scheduler or replaces it in an upsert.
+  // That includes an upsert that repeats itself after an error.
+  const replacesNext = (action: Action) =>
+    action !== own || ledger.wasHeldUp(own.process, own.at, own.endedAt, 1);
+  if (job.isBullMq && ledger.actionsOn(job, /^(un)?schedule$/, own.at, time).some(replacesNext)) return true;
   // A retry of only its undos cancels a failed job.
   if (job.tags.has('undo-failed') && ledger.had(job, /^retry/, own.at, time)) return true;
   // A batch that could not be stored cancels itself.

@@ -1,6 +1,7 @@
 // If a call reports success, its whole effect happens.
 import { type Action, broken, type Job, type Ledger } from '../ledger.js';
 import { redacted } from '../secrets.js';
+import { missesNewDueTime } from './bullmq.js';
 import { isOpen, mayBeRemoved } from './jobs.js';
 
 const runsAfter = (job: Job, time: number) =>
@@ -80,6 +81,9 @@ const IS_IGNORED: Record<string, Check> = {
     return job.storedAt < at && runsAfter(job, endedAt);
   },
   removeAll: (ledger, job, action) => IS_IGNORED.remove(ledger, job, action),
+  reschedule: (ledger, job, action) => job.isBullMq && missesNewDueTime(ledger, job, action),
+  updateData: (_, { runs }, { endedAt }) => runs.some((run) => run.deliveredAt > endedAt && !run.isUpdated),
+  unschedule: (_, job, { endedAt }) => job.scheduledAt > endedAt && job.runs.length > 0,
   pause: (ledger, job, { at, endedAt }) =>
     job.deliveries.some((each) => each.at > endedAt && !ledger.had(job, /resume/, at, each.at)),
   retry: (ledger, job, action) => job.id === action.job.id && isStillFailed(ledger, job, action),

@@ -1,6 +1,6 @@
 // A schedule pushes one job for each due time that it has no reason to drop.
-import { SCHEDULE_RUNS } from '../actions.js';
 import { type Action, broken, type Job, type Ledger, MOMENT_MS } from '../ledger.js';
+import { SCHEDULE_RUNS } from '../plan.js';
 import { firstEndOf, isMissedByClear, isOpen } from './jobs.js';
 
 export function* schedulesFire(ledger: Ledger) {
@@ -9,7 +9,9 @@ export function* schedulesFire(ledger: Ledger) {
     // A job that has ended on its way to the queue counts too, but not one that has nothing but a waiting status.
     const jobs = ledger
       .named(name)
-      .filter((job) => job.isAccepted || (job.hasStatus && !job.key && !isOpen(job.state)));
+      .filter((job) => job.isAccepted || (job.hasStatus && !job.key && !isOpen(job.state)))
+      // BullMQ stores the next job ahead. If that job is cancelled or rejected, another takes its due time.
+      .filter((job) => !job.isBullMq || job.runs.length > 0 || isOpen(job.state));
     const times = jobs.flatMap(({ scheduledAt }) => scheduledAt ?? []);
     const isBlocked = event.options.overlap && jobs.some((job) => isMissedByClear(ledger, job));
     const extra = ledger.actions.filter(({ type }) => type === 'runNow').length;

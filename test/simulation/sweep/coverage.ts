@@ -1,6 +1,8 @@
 // Watches the library's public classes and its timers, to find those that the sweep's table has left out.
 import { ClearableQueue, Queue, QueueAdmin, QueueConsumer, QueueSchedules } from '../../../lib/api/index.js';
 import { FailedJobs, JobBrowser } from '../../../lib/api/stored-jobs.js';
+import { QueueSchedulers } from '../../../lib/bullmq/classes/queue-schedulers.js';
+import * as bullmq from '../../../lib/bullmq.js';
 import { Batch, BatchList } from '../../../lib/features/batches/batch.js';
 import { StepsAdmin } from '../../../lib/features/steps/steps-admin.js';
 import { JobHistory } from '../../../lib/features/tracking/job-history.js';
@@ -9,6 +11,9 @@ import { Timers } from '../../../lib/state/timers.js';
 import { clock } from '../clock.js';
 import type { Ledger, Request } from '../ledger.js';
 import { words } from '../plan.js';
+
+/** The repeatable jobs of BullMQ 5 are schedulers with a computed id. */
+const REPEATABLE = 'addRepeatable removeRepeatable removeRepeatableByKey';
 
 /** Each class, with the methods that need no story. Unless a comment gives a reason, they only read. */
 const CLASSES = {
@@ -29,6 +34,40 @@ const CLASSES = {
   QueueSchedules: [QueueSchedules, 'get list'],
   // The fault runs cover a manual consumer.
   QueueConsumer: [QueueConsumer, 'pop reserve ack release defer fail extend'],
+  'bullmq.Queue': [
+    bullmq.Queue,
+    [
+      'close getDebounceJobId',
+      REPEATABLE,
+      // No rule reads progress, logs, pauses or limits of these classes.
+      'updateJobProgress addJobLog pause resume rateLimit removeRateLimitKey',
+      'setGlobalConcurrency removeGlobalConcurrency setGlobalRateLimit removeGlobalRateLimit',
+      // These delete one record, and move no job.
+      'removeDeduplicationKey removeDebounceKey',
+      // These are not supported, and only throw.
+      'getQueueEvents trimEvents removeDeprecatedPriorityKey removeOrphanedJobs getDependencies',
+    ].join(' '),
+  ],
+  'bullmq.QueueSchedulers': [
+    QueueSchedulers,
+    ['getJobScheduler getJobSchedulers getJobSchedulersCount getRepeatableJobs', REPEATABLE].join(' '),
+  ],
+  'bullmq.Job': [
+    bullmq.Job,
+    [
+      'toKey toJSON asJSON getState isCompleted isFailed isDelayed isActive isWaiting isWaitingChildren',
+      'getFailedChildrenValues readDependencies waitUntilFinished',
+      // As for the queue.
+      'updateProgress storeProgress log clearLogs removeDeduplicationKey',
+      // These send no request. They tell the worker how to end the attempt.
+      'setActivity discard moveToDelayed moveToWait',
+      // These are not supported, and only throw.
+      'update changePriority extendLock moveToCompleted moveToFailed',
+      'moveToWaitingChildren removeChildDependency removeUnprocessedChildren',
+    ].join(' '),
+  ],
+  // `addBulk()` takes several trees through the requests of `add()`.
+  'bullmq.FlowProducer': [bullmq.FlowProducer, 'getFlow releaseStore addBulk'],
 };
 
 /** Only version 0.5.0 writes it. It has the handler of `kinetis:key-intent:`. */

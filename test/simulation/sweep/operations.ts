@@ -80,4 +80,17 @@ export const OPERATIONS: Record<string, Operation> = {
   remove: call('remove'),
   removeAll: call('removeAll'),
   retryJobs: call('retryJobs'),
+  retryJob: call('retry', { method: 'retry' }),
+  retryCompleted: call('retry', { method: 'retry', state: 'completed' }),
+  promoteJob: call('reschedule', { method: 'promote' }),
+  promoteJobs: call('reschedule', { method: 'promoteJobs' }),
+  changeDelay: call('reschedule', { method: 'changeDelay', seconds: 2 }),
+  updateData: call('updateData', { method: 'updateData' }),
+  removeJob: call('remove', { method: 'remove' }),
+  drain: call('remove', { method: 'drain' }),
+  cleanFailed: call('remove', { method: 'clean', state: 'failed' }),
+  cleanCompleted: call('remove', { method: 'clean', state: 'completed' }),
+  /** Each start of an application repeats its upsert. */
+  upsertAgain: (work) => work,
+  removeScheduler: call('unschedule', { method: 'removeJobScheduler', schedule: 'job' }),
 };

@@ -13,6 +13,8 @@ export interface State {
   settings?: Record<string, unknown>;
   /** A broker has no groups. */
   needsGroups?: true;
+  /** The kinds of servers. Defaults to all. `npm test` needs `one-server`. */
+  profiles?: string;
 }
 
 const job = (options = {}, fields: Partial<JobPlan> = {}): JobPlan => ({ name: 'job', options, ...fields });
@@ -22,10 +24,8 @@ const withSteps = (steps: Omit<StepPlan, 'name'>[], options = {}) =>
     class: 'steps',
     steps: steps.map((step, index) => ({ ...step, name: step.type + (index + 1) })),
   });
-const bull = (options = {}, fields = {}) => ({
-  type: 'add',
-  jobs: [job(options, { class: 'bullmq', ...fields })],
-});
+const bullJob = (options = {}, fields = {}) => job(options, { class: 'bullmq', ...fields });
+const bull = (options = {}, fields = {}) => ({ type: 'add', jobs: [bullJob(options, fields)] });
 const push = (plan: JobPlan) => ({ type: 'push', jobs: [plan] });
 const many = (type: string, jobs: JobPlan[], options = {}) => ({ type, jobs, options });
 const schedule = (plan: JobPlan, options = {}) => many('schedule', [plan], { everySeconds: 2, ...options });
@@ -400,14 +400,66 @@ const LIMITS: Record<string, State> = {
   },
 };
 
+const tree = (first: JobPlan, parent = {}) =>
+  many(
+    'add',
+    [named('child', first), named('other', bullJob()), bullJob({ ...parent, after: ['child', 'other'] })],
+    { method: 'addFlow' },
+  );
+
 const BULLMQ: Record<string, State> = {
-  bullDelayed: { work: bull({ jobId: 'a', delay: 3_000 }), operations: 'run+add remove+add removeAll' },
+  bullDelayed: {
+    work: bull({ jobId: 'a', delay: 3_000 }),
+    operations: 'run+add remove+add removeAll drain+add',
+  },
   bullRunning: { work: bull({ attempts: 2 }, { ...LONG, ...THROWS }), operations: 'removeAll' },
-  bullFailed: { work: bull({ jobId: 'a' }, FAILS), is: 'failed', operations: 'run+retryJobs remove+add' },
+  bullFailed: {
+    work: bull({ jobId: 'a' }, FAILS),
+    is: 'failed',
+    operations: 'run+retryJobs remove+add retryJob cleanFailed+add',
+  },
   bullRemoved: { work: bull({ jobId: 'a', removeOnComplete: true }), operations: 'run+add' },
   bullDeduplicated: {
     work: bull({ deduplication: { id: 'a', replace: true }, delay: 3_000 }),
     operations: 'add',
+  },
+  bullBulk: {
+    work: many(
+      'add',
+      [
+        bullJob({ jobId: 'a' }),
+        named('kept', bullJob()),
+        named('untracked', bullJob({ removeOnComplete: true })),
+      ],
+      { method: 'addBulk' },
+    ),
+    operations: 'run',
+  },
+  bullWaiting: {
+    work: bull({ jobId: 'a' }),
+    settings: { backlogMs: 3_000 },
+    is: 'waiting',
+    operations: 'updateData',
+  },
+  /** A repair of its new due time comes well before the old one. */
+  bullDueLater: {
+    work: bull({ jobId: 'a', delay: 12_000 }),
+    is: 'waiting',
+    operations: 'promoteJob promoteJobs changeDelay',
+  },
+  bullCompleted: {
+    work: bull({ jobId: 'a' }),
+    is: 'succeeded',
+    operations: 'retryCompleted cleanCompleted+add',
+  },
+  /** A broker has no trees. The native flows cover their requests to a separate store. */
+  bullTree: { work: tree(bullJob(), { jobId: 'a' }), profiles: 'one-server', operations: 'run' },
+  bullTreeDelayed: { work: tree(bullJob({ delay: 3_000 })), profiles: 'one-server', operations: 'removeJob' },
+  /** On a broker, its timer pushes each job, like that of a native schedule. */
+  bullScheduler: {
+    profiles: 'one-server separate-store',
+    work: schedule(bullJob(), { method: 'upsertJobScheduler' }),
+    operations: 'run upsertAgain removeScheduler',
   },
 };
 

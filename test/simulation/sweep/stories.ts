@@ -46,7 +46,7 @@ function storyOf(name: string, state: State, operation: string, profile: string)
 /** For each state and operation, its stories on the kinds of servers. */
 export const ROWS: Story[][] = Object.entries(STATES).flatMap(([name, state]) =>
   words(state.operations).map((operation) =>
-    VOCABULARY.profiles
+    (state.profiles ? words(state.profiles) : VOCABULARY.profiles)
       .filter((profile) => profile !== 'broker' || !state.needsGroups)
       .map((profile) => storyOf(name, state, operation, profile)),
   ),
