@@ -119,6 +119,13 @@ test('a lookup releases a parent that a worker of version 0.3.0 has skipped', as
   expect(await job.getState()).toBe('waiting');
 });
 
+test('a jobId that is too long is rejected by its name', async () => {
+  await expect(open().queue.add('a', {}, { jobId: 'x'.repeat(2_100) })).rejects.toMatchObject({
+    code: 'INVALID_QUEUE_ARGUMENT',
+    message: expect.stringContaining('jobId'),
+  });
+});
+
 test('a jobId with colons is added, found, deduplicated and run, also in a flow', async () => {
   const { queue, flows, work } = open();
   await queue.add('a', {}, { jobId: 'user:1' });

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import {
   InvalidQueueArgumentException,
   isName,
+  MAX_METADATA_BYTES,
   type StoredBackoff,
   type WireObject,
 } from '../../contract/index.js';
@@ -159,7 +160,7 @@ export function storedJobOf(
     delaySeconds: Math.max(delayMs, 0) / 1_000,
     maxAttempts: Math.max(Math.ceil(opts.attempts ?? 0) - attemptsMade, 1),
     priority: priorityOf(opts.priority),
-    metadata: { bullmq: JSON.stringify(label) },
+    metadata: metadataOf(call, label),
     track: !isPlain,
     ...(backoff !== undefined && { backoff }),
     ...(id !== undefined && { uniqueKey: keyOf(id) }),
@@ -168,6 +169,14 @@ export function storedJobOf(
   if (mayBePlain && opts.delay)
     RUN_AT.set(job, Math.ceil((opts.timestamp || source.timestamp || Date.now()) + opts.delay));
   return { name, job, options, label, size: text.length };
+}
+
+function metadataOf(call: string, label: Label): { bullmq: string } {
+  const bullmq = JSON.stringify(label);
+  if (Buffer.byteLength(`bullmq${bullmq}`) <= MAX_METADATA_BYTES) return { bullmq };
+  throw new InvalidQueueArgumentException(
+    `${call}: the job's options have more than ${MAX_METADATA_BYTES} bytes, with its jobId counted twice. Use a hash in place of a long id.`,
+  );
 }
 
 export function dataOf(args: WireObject | undefined, label: Label): unknown {
