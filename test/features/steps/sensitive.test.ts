@@ -1,5 +1,6 @@
 // @module-tag no-server
 import { expect, it, vi } from 'vitest';
+import { REDACTED } from '../../../lib/jobs/index.js';
 import { Order, shop, throwing } from './support.js';
 
 const SENSITIVE = { sensitive: true };
@@ -28,6 +29,7 @@ it('shows a sensitive value only to the handler', async () => {
     await steps.run('url', site.note(`/?t=${token}`));
     throw new Error(token);
   });
+  expect((await job.steps()).steps[0]).toMatchObject({ name: 'login', value: REDACTED });
   await site.pass(1);
   expect([site.ran, await site.owed()]).toEqual([['/?t=tok-123'], ['login']]);
   expect(await shownOf(site, job)).not.toContain('tok-123');
