@@ -141,14 +141,17 @@ export function* jobsEnd(ledger: Ledger) {
   }
 }
 
-/** Whether a request of `add()` may arrive after the job's removal. That of its status does not name the job, so it leaves no tag. */
+/**
+ * Whether a request that creates a job's status may arrive after that status is gone. It does not name the job, so it leaves no tag.
+ * BullMQ's options can remove a job at once, and a short history soon drops a child.
+ */
 export function mayBeAddedLate(ledger: Ledger, job: Job) {
-  const { isBullMq, tags, push } = job;
+  const { isBullMq, tags, push, parent } = job;
+  const late = ledger.faults.filter(({ type }) => type === 'late-request');
+  if (parent && ledger.settings.history)
+    return late.some(({ process, at }) => parent.processes.has(process) && at <= job.storedAt);
   if (!isBullMq || !(tags.has('auto-remove') || ledger.had(job, /^remove/))) return false;
-  return ledger.faults.some(
-    ({ type, process, at }) =>
-      type === 'late-request' && process === push.process && at >= push.at && at <= push.endedAt,
-  );
+  return late.some(({ process, at }) => process === push.process && at >= push.at && at <= push.endedAt);
 }
 
 function* statusesAgree(ledger: Ledger, job: Job) {
