@@ -113,8 +113,8 @@ test.for(['cluster', 'fork'])(
   'pm2 stop with shutdown_with_message in %s mode lets the running jobs finish',
   async (mode, { app }) => {
     await startUnderPm2(app, mode, { shutdown_with_message: true });
-    const ids = await Promise.all([Plain, Isolated].map((Job) => app.push(Job, 'print', { half: '-' })));
-    await app.waitForNotes('half-printed', 2);
+    const ids = await Promise.all([Plain, Isolated].map((Job) => app.push(Job, 'wait')));
+    await app.waitForNotes('started', 2);
 
     const stopping = pm2(app, 'stop', 'worker');
     await expect.poll(() => app.read('out.log'), { timeout: 20_000 }).toContain('worker.draining');
