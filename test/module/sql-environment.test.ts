@@ -7,6 +7,7 @@ import { MikroORM } from '@mikro-orm/core';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { createConnection } from 'mysql2/promise';
 import { sqlSettings } from '../../lib/backends/sql/sql.options.js';
 import { KinetisQueueModule, provideJobs, QueueConfigurationException } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
@@ -329,6 +330,9 @@ async function handedOver(driver: ServerDriver): Promise<{ database: string; sch
   onTestFinished(() => administer(driver, `drop user ${user}`));
   await administer(driver, `grant all on ${database}.* to ${user}`);
   await administer(driver, `grant all on ${schema}.* to ${user}`);
+  // Without TLS, MySQL accepts a password only once it has cached it.
+  const login = { ...driver.address, user, password: 'pass-word', allowPublicKeyRetrieval: true };
+  await (await createConnection(login)).end();
   return { database, schema, user };
 }
 

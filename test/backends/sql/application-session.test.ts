@@ -26,7 +26,11 @@ const large = (queue = 'mail'): NewJob => newJob({ queue, body: 'x'.repeat(600_0
 async function connect(url: string, options: object = {}) {
   const transaction = url.startsWith('postgres')
     ? new Client({ connectionString: url, ...options })
-    : await mysql.createConnection({ uri: url.replace('mariadb:', 'mysql:'), ...options });
+    : await mysql.createConnection({
+        uri: url.replace('mariadb:', 'mysql:'),
+        allowPublicKeyRetrieval: true,
+        ...options,
+      });
   if (transaction instanceof Client) await transaction.connect();
   transaction.on('error', () => undefined);
   onTestFinished(() => transaction.end().catch(() => undefined));

@@ -27,7 +27,7 @@ const SERVERS = {
     setTimeout: 'set session lock_wait_timeout = 77',
     sessionState: 'select @@lock_wait_timeout, release_all_locks()',
     async connect(url: string): Promise<Query> {
-      const connection = await mysql.createConnection(url);
+      const connection = await mysql.createConnection({ uri: url, allowPublicKeyRetrieval: true });
       onTestFinished(() => connection.destroy());
       return async (sql) => (await connection.query(sql))[0];
     },

@@ -2,8 +2,8 @@ import type { RequestPurpose, RequestReader } from '../network/tcp-proxy.js';
 
 const PARSE = /P[^]{4}(kinetis_queue_[0-9a-f]{24})\0([^\0]*)\0/g;
 const BIND = /B[^]{4}[^\0]*\0(kinetis_queue_[0-9a-f]{24})\0/g;
-/** A query without values that begins or ends a transaction: five bytes go before it in both protocols. */
-const BOUNDARY = /^[^]{5}(begin|commit|rollback)\b/;
+/** A query without values that begins or ends a transaction: five bytes go before it in both protocols, and seven on MySQL. */
+const BOUNDARY = /^[^]{5}(?:\0[^])?(begin|commit|rollback)\b/;
 const WRITE = /\b(insert into|update|delete( from)?) \S*kinetis_queue_|\bupdate json_table\b/;
 const JOB_WRITE = /\b(insert into|update|delete( from)?) \S*kinetis_queue_jobs\b|\bupdate json_table\b/;
 /** Checks whether a write is allowed, and changes nothing. */
