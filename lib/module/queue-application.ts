@@ -136,8 +136,6 @@ export class QueueApplication
   }
 
   async onModuleInit(): Promise<void> {
-    // The listener would keep a script without a worker from ending.
-    if (!this.hasWorkerOption) this.#ignorePm2();
     await checkNest(this.#modules, this.#moduleRef);
     this.jobs.scopes.plainProviders = await checkPlainProviders(this.#modules, this.#moduleRef, this.logger);
     for (const definition of this.jobs.registry.definitions()) this.assertStateStore(definition);
@@ -149,6 +147,8 @@ export class QueueApplication
   }
 
   onApplicationBootstrap(): void {
+    // The listener would keep a script without a worker from ending.
+    if (this.#stopReceiving && !this.hasWorkerOption && this.workers.all().length === 0) this.#ignorePm2();
     if (!isIsolatedProcess() && this.connections.all().some(({ backend }) => canMigrate(backend)))
       this.#tableCheck = setTimeout(() => this.#warnOfMissingTables(), TABLE_CHECK_DELAY_MS).unref();
   }

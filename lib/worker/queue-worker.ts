@@ -250,16 +250,15 @@ export class QueueWorker {
     this.#stopping.abort();
   }
 
-  /** Stops fetching and lets the running jobs finish. After `shutdownTimeoutSeconds` the stop is forced. */
-  stop(): void {
+  /** Stops fetching and lets the running jobs finish. After the timeout, the stop is forced. */
+  stop(forcedInSeconds = this.#options.shutdownTimeoutSeconds): void {
     // This starts the partial chunks, which the log must list too.
     this.#stopping.abort();
     const isFirst = this.#shutdownTimer === undefined && this.#forcedStop === null;
     if (isFirst && this.#slots.size > 0 && !this.#stopped.signal.aborted) {
-      const forcedInSeconds = this.#options.shutdownTimeoutSeconds;
       this.#log.worker('log', 'worker.draining', { running: this.#slots.jobs(), forcedInSeconds });
     }
-    this.#startShutdownTimer();
+    this.#startShutdownTimer(forcedInSeconds);
   }
 
   /**
@@ -494,9 +493,9 @@ export class QueueWorker {
     }
   }
 
-  #startShutdownTimer(): void {
+  #startShutdownTimer(seconds = this.#options.shutdownTimeoutSeconds): void {
     if (this.#result === null || this.#stopped.signal.aborted) return;
-    const timeoutMs = Math.min(this.#options.shutdownTimeoutSeconds * 1_000, LONGEST_TIMER_MS);
+    const timeoutMs = Math.min(seconds * 1_000, LONGEST_TIMER_MS);
     this.#shutdownTimer ??= setTimeout(() => void this.forceStop(), timeoutMs);
   }
 

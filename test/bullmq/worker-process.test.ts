@@ -1,9 +1,18 @@
 // @module-tag no-server
 import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Queue, Worker } from '../../lib/bullmq.js';
-import { KinetisQueueModule, memory, provideJobs } from '../../lib/index.js';
+import {
+  defineJob,
+  JobHandler,
+  KinetisQueueModule,
+  memory,
+  provideJobs,
+  Queue as NativeQueue,
+} from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
+import { provider } from '../module/support/boot.js';
 import { Journal, Note } from '../module/support/jobs.js';
 import { sendFromParent, start } from '../module/support/run.js';
 import { useVirtualTime } from '../support/time.js';
@@ -11,7 +20,7 @@ import { useVirtualTime } from '../support/time.js';
 useVirtualTime();
 
 /** Three jobs wait. As in `@nestjs/bullmq`, a provider creates the Worker during the boot, and closes it in the last hook. */
-async function setUp({ jobSeconds, bootSeconds = 0 }) {
+async function setUp({ jobSeconds, bootSeconds = 0, backend = memory() }) {
   const connection = memory();
   const queue = new Queue('mail', { connection });
   onTestFinished(() => queue.close());
@@ -37,7 +46,7 @@ async function setUp({ jobSeconds, bootSeconds = 0 }) {
     onApplicationShutdown: () => worker.close(),
   };
   @Module({
-    imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
+    imports: [KinetisQueueModule.forRoot({ connections: { default: backend } })],
     providers: [Journal, ...provideJobs(Note), { provide: 'hooks', useValue: hooks }],
   })
   class AppModule {}
@@ -71,6 +80,28 @@ describe('a Worker in a worker process', () => {
     expect(journal).toEqual(['started 1', 'ended 1', 'destroyed']);
   });
 
+  test('has its job requeued if the boot outlasts the shutdown timeout', async () => {
+    const { AppModule, queue, started } = await setUp({ jobSeconds: 1_000, bootSeconds: 10 });
+    const run = start(AppModule, ['--shutdown-timeout=2']);
+    await started;
+    process.emit('SIGTERM', 'SIGTERM');
+    expect(await run.ended).toBe(1);
+    expect(await queue.getJobCounts('waiting', 'active')).toMatchObject({ waiting: 3, active: 0 });
+  });
+
+  test('goes on after a limit while a native job waits for it', async () => {
+    const { AppModule, queue } = await setUp({ jobSeconds: 5 });
+    const Report = defineJob('Report');
+    const waitForMail = async () => {
+      while ((await queue.getCompletedCount()) < 3) await sleep(1_000);
+    };
+    @Module({ imports: [AppModule], providers: [provider(JobHandler(Report), waitForMail)] })
+    class Root {}
+    const run = start(Root, ['--max-time=1'], (app) => app.get(NativeQueue).push(new Report({})));
+    expect(await run.ended).toBe(0);
+    expect(await queue.getCompletedCount()).toBe(3);
+  });
+
   test('starts no job if the signal has come before it exists', async () => {
     const { AppModule, journal } = await setUp({ jobSeconds: 1, bootSeconds: 4 });
     const run = start(AppModule);
@@ -90,4 +121,15 @@ test("a Worker in any process finishes its job after PM2's shutdown message, and
   sendFromParent('shutdown');
   await sleep(20_000);
   expect(journal).toEqual(['started 1', 'ended 1']);
+});
+
+test("a Worker starts no job if PM2's message has come earlier in the application's boot", async () => {
+  vi.stubEnv('pm_id', '0');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const backend = (context) => (sendFromParent('shutdown'), memory()(context));
+  const { AppModule, journal } = await setUp({ jobSeconds: 1, backend });
+  const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
+  await sleep(5_000);
+  await app.close();
+  expect(journal).toEqual(['destroyed']);
 });

@@ -21,13 +21,31 @@ export function isUnderPm2(): boolean {
   return process.env['pm_id'] !== undefined;
 }
 
+/** They share one listener of the process, because Node warns of more than ten. */
+const listeners = new Set<() => void>();
+let hasMessage = false;
+
+function onMessage(message: unknown): void {
+  if (message !== 'shutdown') return;
+  hasMessage = true;
+  for (const listener of listeners) listener();
+}
+
 /** With `shutdown_with_message`, PM2 sends a message instead of a signal. Returns a function that stops the listening. */
 export function onShutdownMessage(listener: () => void): () => void {
-  const onMessage = (message: unknown): void => {
-    if (message === 'shutdown') listener();
+  if (listeners.size === 0) process.on('message', onMessage);
+  listeners.add(listener);
+  return () => {
+    listeners.delete(listener);
+    if (listeners.size > 0) return;
+    process.off('message', onMessage);
+    hasMessage = false;
   };
-  process.on('message', onMessage);
-  return () => void process.off('message', onMessage);
+}
+
+/** Tells a listener that was added later of a message that an earlier one has got. */
+export function hasShutdownMessage(): boolean {
+  return hasMessage;
 }
 
 /** How long PM2 waits for a stopping process before it kills it. It is Infinity without PM2. */

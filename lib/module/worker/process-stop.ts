@@ -115,7 +115,12 @@ export class ProcessStop {
       error: `The application is still ${phase} ${seconds} s after the stop began. Look for a ${hooks} that hangs.`,
     });
     this.#flushLogs();
-    this.#earlyExit.resolve(1);
+    this.#exitEarly();
+  }
+
+  /** A worker of the BullMQ classes can have jobs even during the boot. */
+  #exitEarly(): void {
+    void this.unmanaged.forceStop().then(() => this.#earlyExit.resolve(1));
   }
 
   /** Stops as a signal does. But a signal that follows is still the first, and does not force the stop. */
@@ -135,7 +140,7 @@ export class ProcessStop {
     this.#isForced = true;
     this.#log.worker('warn', 'worker.forced', { signal });
     setTimeout(() => this.#earlyExit.resolve(1), FORCED_END_MS).unref();
-    if (this.#workers === null || this.shutdown?.hasDrained === true) this.#earlyExit.resolve(1);
+    if (this.#workers === null || this.shutdown?.hasDrained === true) this.#exitEarly();
     else void this.#workers.forceStop();
   }
 }

@@ -232,6 +232,8 @@ class WorkerProcess {
       const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
       const { unmanaged } = this.#stop;
+      // A limit stops the BullMQ workers last, because a native job may wait for them. Their jobs must not wait for a native one now.
+      if (unmanaged.hasWorkers) for (const connection of connections.all()) connection.rejectWaits();
       await unmanaged.drain();
       return workers.failure?.exitCode ?? (unmanaged.wasForced ? 1 : exitCode);
     } finally {

@@ -1,7 +1,7 @@
 // The workers of the BullMQ classes belong to no application. A worker process watches them, and stops them with its own.
-import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import type { QueueConnection } from '../../queue/index.js';
-import type { QueueWorker } from '../../worker/index.js';
+import type { QueueWorker, WorkerResult } from '../../worker/index.js';
+import { hasShutdownMessage } from './pm2.js';
 
 export interface WatchedWorker {
   readonly worker: QueueWorker;
@@ -13,7 +13,7 @@ export interface WatchedWorker {
 }
 
 interface RunningWorker extends WatchedWorker {
-  readonly ended: Promise<unknown>;
+  readonly ended: Promise<WorkerResult>;
 }
 
 /** Those that run. A function returns null while its worker connects. */
@@ -24,7 +24,7 @@ let current: UnmanagedStop | null = null;
 
 /** No unmanaged worker may start while this is true. */
 export function isProcessStopping(): boolean {
-  return current?.hasBegun === true;
+  return current?.hasBegun === true || hasShutdownMessage();
 }
 
 function running(): RunningWorker[] {
@@ -33,13 +33,12 @@ function running(): RunningWorker[] {
 
 /** Ends the fetching and the jobs of the unmanaged workers. Closing them is still up to their owners. */
 export class UnmanagedStop {
-  readonly #timeoutMs: number;
-  #timer: NodeJS.Timeout | undefined;
+  readonly #timeoutSeconds: number;
   #hasBegun = false;
   #wasForced = false;
 
   private constructor(timeoutSeconds: number) {
-    this.#timeoutMs = Math.min(timeoutSeconds * 1_000, LONGEST_TIMER_MS);
+    this.#timeoutSeconds = timeoutSeconds;
   }
 
   static forProcess(timeoutSeconds: number): UnmanagedStop {
@@ -50,6 +49,10 @@ export class UnmanagedStop {
     return this.#hasBegun;
   }
 
+  get hasWorkers(): boolean {
+    return running().length > 0;
+  }
+
   get wasForced(): boolean {
     return this.#wasForced;
   }
@@ -57,24 +60,25 @@ export class UnmanagedStop {
   /** Resolves when the running jobs have ended, however long they take. */
   async drain(): Promise<void> {
     this.#hasBegun = true;
-    for (const { worker } of running()) worker.stopFetching();
-    await Promise.allSettled(running().map(({ ended }) => ended));
+    const drainOne = async ({ worker, ended }: RunningWorker): Promise<void> => {
+      worker.stopFetching();
+      if ((await ended).exitCode !== 0) this.#wasForced = true;
+    };
+    await Promise.allSettled(running().map(drainOne));
   }
 
   /** The same, but the jobs that outlast the timeout are requeued. */
   stop(): Promise<void> {
-    this.#timer ??= setTimeout(() => void this.forceStop(), this.#timeoutMs);
+    for (const { worker } of running()) worker.stop(this.#timeoutSeconds);
     return this.drain();
   }
 
   async forceStop(): Promise<void> {
-    this.#wasForced ||= running().length > 0;
     await Promise.all(running().map(({ worker }) => worker.forceStop()));
   }
 
   /** For a process that continues, as in a test. */
   dispose(): void {
-    clearTimeout(this.#timer);
     if (current === this) current = null;
   }
 }

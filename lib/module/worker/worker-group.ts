@@ -129,7 +129,6 @@ export class WorkerGroup {
   stopFetching(): void {
     this.#phase = 'closing';
     for (const { worker } of this.#workers) worker.stopFetching();
-    void this.unmanaged?.drain();
   }
 
   /** Also waits for the workers that start meanwhile. */
