@@ -59,7 +59,7 @@ import { QueueRuntime, type RuntimeSettings } from './queue-runtime.js';
 import { assertKnownConnections } from './queue-token.js';
 import { hasTestingLogger, NestWorkerLogger } from './worker/default-logger.js';
 import { createChildPool } from './worker/isolation.js';
-import { isUnderPm2, onShutdownMessage } from './worker/pm2.js';
+import { hasShutdownMessage, isUnderPm2, onShutdownMessage } from './worker/pm2.js';
 import { isWorkerProcess, ShutdownProgress } from './worker/shutdown-order.js';
 
 /** In this time a worker has started, and a test or script that only boots has ended without touching the database. */
@@ -148,7 +148,13 @@ export class QueueApplication
 
   onApplicationBootstrap(): void {
     // The listener would keep a script without a worker from ending.
-    if (this.#stopReceiving && !this.hasWorkerOption && this.workers.all().length === 0) this.#ignorePm2();
+    if (
+      this.#stopReceiving &&
+      !hasShutdownMessage() &&
+      !this.hasWorkerOption &&
+      this.workers.all().length === 0
+    )
+      this.#ignorePm2();
     if (!isIsolatedProcess() && this.connections.all().some(({ backend }) => canMigrate(backend)))
       this.#tableCheck = setTimeout(() => this.#warnOfMissingTables(), TABLE_CHECK_DELAY_MS).unref();
   }

@@ -27,10 +27,11 @@ async function setUp({ jobSeconds, bootSeconds = 0, backend = memory() }) {
   await queue.addBulk([1, 2, 3].map((data) => ({ name: 'send', data })));
   const journal: string[] = [];
   const started = Promise.withResolvers<void>();
-  const processor = async ({ data }) => {
+  const processor = async ({ data }, _token, signal) => {
     journal.push(`started ${data}`);
     started.resolve();
-    await sleep(jobSeconds * 1_000);
+    await sleep(jobSeconds * 1_000, signal);
+    signal.throwIfAborted();
     journal.push(`ended ${data}`);
   };
   let worker: Worker;
@@ -71,7 +72,15 @@ describe('a Worker in a worker process', () => {
     expect(await run.ended).toBe(1);
     expect(journal).toEqual(['started 1', 'destroyed']);
     expect(await queue.getJobCounts('waiting', 'active')).toMatchObject({ waiting: 3, active: 0 });
+    expect((await queue.getWaiting()).map(({ attemptsMade }) => attemptsMade)).toEqual([0, 0, 0]);
     expect(run.log.event('worker.close-failed')).toEqual([]);
+  });
+
+  test('finishes its job before the providers are destroyed if the boot fails', async () => {
+    const { AppModule, journal, started } = await setUp({ jobSeconds: 5 });
+    const run = start(AppModule, [], () => started.then(() => Promise.reject(new Error('down'))));
+    expect(await run.ended).toBe(1);
+    expect(journal).toEqual(['started 1', 'ended 1', 'destroyed']);
   });
 
   test('finishes a long job after a limit of the process', async () => {

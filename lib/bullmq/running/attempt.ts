@@ -1,5 +1,6 @@
 import { DeferJobException, FailJobException, type QueuedJob } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
+import { isProcessStopping } from '../../module/worker/unmanaged-workers.js';
 import {
   generatorError,
   hasObservable,
@@ -159,7 +160,8 @@ export class Attempt implements Activity {
         return entry.isTracked ? JSON.parse(this.result) : undefined;
       }
     } catch (error) {
-      if (this.isAbandoned) throw error;
+      // After the shutdown timeout of the process, the job is requeued without using an attempt.
+      if (this.isAbandoned || (isProcessStopping() && this.view?.signal.aborted)) throw error;
       await this.#written;
       if (isNamed(error, 'RateLimitError')) {
         this.dueAt ??= 0;

@@ -184,6 +184,7 @@ class WorkerProcess {
       const exitCode = exitCodeOf(error);
       this.#flushLogs();
       this.#log.worker('error', 'worker.not-started', { exitCode, error: textOf(error) });
+      await this.#stop.unmanaged.stop();
       if (app !== null) await this.#close(app);
       return exitCode;
     }
@@ -232,8 +233,7 @@ class WorkerProcess {
       const exitCode = this.#given.stopWhenEmpty ? await this.#stopWhenEmpty(workers, startedAt) : 0;
       await workers.ended();
       const { unmanaged } = this.#stop;
-      // A limit stops the BullMQ workers last, because a native job may wait for them. Their jobs must not wait for a native one now.
-      if (unmanaged.hasWorkers) for (const connection of connections.all()) connection.rejectWaits();
+      // A limit stops the workers of the BullMQ classes last, because a native job may wait for them.
       await unmanaged.drain();
       return workers.failure?.exitCode ?? (unmanaged.wasForced ? 1 : exitCode);
     } finally {

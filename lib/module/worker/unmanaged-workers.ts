@@ -49,10 +49,6 @@ export class UnmanagedStop {
     return this.#hasBegun;
   }
 
-  get hasWorkers(): boolean {
-    return running().length > 0;
-  }
-
   get wasForced(): boolean {
     return this.#wasForced;
   }
