@@ -15,7 +15,16 @@ export function* schedulesFire(ledger: Ledger) {
     const times = jobs.flatMap(({ scheduledAt }) => scheduledAt ?? []);
     const isBlocked = event.options.overlap && jobs.some((job) => isMissedByClear(ledger, job));
     const extra = ledger.actions.filter(({ type }) => type === 'runNow').length;
-    if (jobs.length < SCHEDULE_RUNS && !options.uniqueKey && !isBlocked && !ledger.occurred.has('unschedule'))
+    // If its timer pushes a job, as after a crash, a rejected job counts like that of a native schedule.
+    const rejected = ledger
+      .named(name)
+      .filter((job) => !jobs.includes(job) && job.state === 'failed' && job.isBullMq);
+    if (
+      jobs.length + rejected.length < SCHEDULE_RUNS &&
+      !options.uniqueKey &&
+      !isBlocked &&
+      !ledger.occurred.has('unschedule')
+    )
       yield broken`schedule-stranded: The schedule of ${name} stops after [${jobs}].`;
     if (jobs.length > SCHEDULE_RUNS + extra || new Set(times).size < times.length)
       yield broken`ran-again: A schedule fires too often: ${jobs}.`;

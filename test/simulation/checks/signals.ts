@@ -77,7 +77,7 @@ function isSurplus(job: Job, sent: Action, last: StepPlan) {
   const begun = job.waits.filter(({ at }) => at <= sent.endedAt).map(({ step }) => endOf(step));
   return (
     timeoutOf(job, last) <= sent.endedAt &&
-    begun.some((wait) => wait?.name === nameOf(sent) && wait.endedAt >= sent.at)
+    begun.some((wait) => wait?.signal && namesOf(wait.step).includes(nameOf(sent)) && wait.endedAt >= sent.at)
   );
 }
 
