@@ -16,7 +16,8 @@ do E'declare
       to_regclass($$kinetis_queue_jobs$$), to_regclass($$kinetis_queue_failed_jobs$$),
       to_regclass($$kinetis_queue_paused_queues$$), to_regclass($$kinetis_queue_schema$$),
       to_regclass($$kinetis_queue_state_records$$), to_regclass($$kinetis_queue_groups$$),
-      to_regclass($$kinetis_queue_group_arrivals$$), to_regclass($$kinetis_queue_inbox$$)
+      to_regclass($$kinetis_queue_group_arrivals$$), to_regclass($$kinetis_queue_inbox$$),
+      to_regclass($$kinetis_queue_outcomes$$)
     )
   )\x3b
   target text\x3b

@@ -195,7 +195,7 @@ async function hasTables(
   try {
     return await executor.session(settings, async (session) => {
       if (searches && dialect.isSchemaOpen) await dialect.preparation?.(true)?.(session);
-      return (await dialect.presentVersion(session)) > 0;
+      return (await dialect.findVersions(session)).length > 0;
     });
   } catch (error) {
     // PgBouncer rejects a login with `options`, and a host that routes by `options=endpoint=…` rejects one without.

@@ -236,7 +236,8 @@ limit 1
     ('jobs', to_regclass('kinetis_queue_jobs')), ('failed_jobs', to_regclass('kinetis_queue_failed_jobs')),
     ('paused_queues', to_regclass('kinetis_queue_paused_queues')), ('schema', to_regclass('kinetis_queue_schema')),
     ('state_records', to_regclass('kinetis_queue_state_records')), ('groups', to_regclass('kinetis_queue_groups')),
-    ('group_arrivals', to_regclass('kinetis_queue_group_arrivals')), ('inbox', to_regclass('kinetis_queue_inbox'))
+    ('group_arrivals', to_regclass('kinetis_queue_group_arrivals')), ('inbox', to_regclass('kinetis_queue_inbox')),
+    ('outcomes', to_regclass('kinetis_queue_outcomes'))
 ) as tables (table_name, relation)
 
 -- name: serverId

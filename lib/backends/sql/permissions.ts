@@ -29,6 +29,10 @@ const COLUMNS = {
     update: "value = ''",
   },
   inbox: { select: 'id, args', insert: ['name', "''"], update: 'retry_at = retry_at' },
+  outcomes: {
+    select: 'id, value',
+    insert: ['finished_at, expires_at, id, queue, value', "0, 0, '00000000000000000000000000000000', '', ''"],
+  },
   schema: { select: 'version' },
 } as const;
 

@@ -22,6 +22,7 @@ const USED: Record<Table, readonly Command[]> = {
   groups: EVERY_COMMAND,
   group_arrivals: ['select', 'insert', 'delete'],
   inbox: ['select', 'update', 'delete'],
+  outcomes: ['select', 'insert', 'delete'],
 };
 
 /** A condition that depends on the row counts as `some`. */

@@ -13,6 +13,7 @@ import {
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { Blocked, failedAs, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
+import { storageFaultOf } from './storage-errors.js';
 import { type Purpose, TableGuard } from './table-guard.js';
 import { afterReadyEvents, eventLoopTurn, retryWhileLocked } from './waits.js';
 
@@ -217,12 +218,27 @@ export class SqlClient {
     const options = { acquireTimeoutMs: this.acquireTimeoutMs, ...given };
     const attempt = async (): Promise<T> => {
       try {
-        return await executor.session(options, (session) => work(session, dialect));
+        return await executor.session(options, (session) =>
+          dialect.mayLackColumns
+            ? completeColumns(session, dialect).then(() => work(session, dialect))
+            : work(session, dialect),
+        );
       } catch (error) {
+        // Another tool may have dropped the tables and migrated again.
+        if (dialect.addJobColumns && dialect.classify(error) === 'schema') dialect.mayLackColumns = true;
         throw failureOf(dialect, error);
       }
     };
     return retryWhileLocked(attempt, given?.longestLockWaitMs ?? this.#longestLockWaitMs);
+  }
+}
+
+/** Adds the columns that another tool's migration has left out. A read-only file stays usable for the reads that need none. */
+async function completeColumns(session: SqlSession, dialect: SqlDialect): Promise<void> {
+  try {
+    dialect.mayLackColumns = (await dialect.addJobColumns?.(session)) === false;
+  } catch (error) {
+    if (storageFaultOf(error) === undefined) throw error;
   }
 }
 

@@ -30,6 +30,7 @@ export const TABLES = [
   'groups',
   'group_arrivals',
   'inbox',
+  'outcomes',
 ];
 
 /** Matches the names in the SQL sources. An index name continues after its table's name, and takes no schema. */

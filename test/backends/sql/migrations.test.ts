@@ -26,7 +26,7 @@ class CreateUsers extends Migration {
 describe('migrations of the sql backend', () => {
   it('make this schema', async () => {
     const orm = await openOrm(await temporaryFile());
-    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(5);
+    expect(await migrateSqlQueue(orm, { inbox: true })).toBe(6);
     expect(await schemaOf(orm)).toMatchSnapshot();
   });
 
@@ -46,10 +46,10 @@ describe('migrations of the sql backend', () => {
       },
     });
     await orm.migrator.up();
-    // The queue adds the columns of groups when it first needs them.
+    // The queue adds the missing columns when it first uses the file.
     await (await openBackend({ orm })).limitStatus('mail', 1);
     expect(await schemaOf(orm)).toEqual(await schemaOf(plain));
-    expect(await migrateSqlQueue(orm)).toBe(3);
+    expect(await migrateSqlQueue(orm)).toBe(6);
     expect(await pendingMigrations(orm)).toEqual([]);
     expect(await schemaOf(orm)).toEqual(await schemaOf(plain));
   });
@@ -71,7 +71,7 @@ describe('migrations of the sql backend', () => {
     for (const { statements } of kinetisQueueSql('sqlite', { inbox: true })) {
       for (const statement of statements) await orm.em.getConnection().execute(statement, [], 'run');
     }
-    expect(await migrateSqlQueue(orm)).toBe(5);
+    expect(await migrateSqlQueue(orm)).toBe(6);
     expect((await backend.count('mail')).ready).toBe(1);
   });
 

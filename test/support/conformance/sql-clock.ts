@@ -7,6 +7,6 @@ export function advanceStatements(seconds: number): string[] {
   ];
 }
 
-export const RESET_STATEMENTS = ['jobs', 'groups', 'group_arrivals'].map(
+export const RESET_STATEMENTS = ['jobs', 'groups', 'group_arrivals', 'outcomes'].map(
   (table) => `delete from kinetis_queue_${table}`,
 );

@@ -85,7 +85,7 @@ export async function granted(driver: ServerDriver) {
   const backendOf = (role: Role) => openBackend({ connection: connectionOf(role) });
   /** Leaves the tables as version 0.1.0 created them. */
   const undoMigration = async (): Promise<void> => {
-    for (const table of ['state_records', 'groups', 'group_arrivals']) {
+    for (const table of ['state_records', 'groups', 'group_arrivals', 'outcomes']) {
       await owner.em.getConnection().execute(`drop table kinetis_queue_${table}`);
     }
     await owner.em.getConnection().execute('delete from kinetis_queue_schema where version > 1');

@@ -130,7 +130,6 @@ export class GroupTable {
 
   /** `running` is 0 unless `countsRunning`. `isLocked` is false unless `probesLock`, and except on MySQL. */
   async snapshot(countsRunning = false, probesLock = false) {
-    await this.#dialect.addGroupColumns?.(this.#session);
     const counts = Number(countsRunning);
     const statement = probesLock && this.#dialect.name === 'mysql' ? 'snapshotProbing' : 'snapshot';
     const row = (await first(this.#session, this.#sql[statement], { queue: this.#queue, counts })) ?? {};

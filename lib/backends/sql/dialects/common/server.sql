@@ -2,6 +2,6 @@
 -- Returns the database's clock, in milliseconds since 1970.
 select kinetis_now() as now;
 
--- name: schemaVersion
--- Returns the version of the tables. Fails if there are none.
-select max(version) as version from kinetis_queue_schema;
+-- name: schemaVersions
+-- Returns the versions of the applied migrations. Fails if there are no tables.
+select version from kinetis_queue_schema;

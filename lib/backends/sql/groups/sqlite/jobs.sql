@@ -1,7 +1,14 @@
--- name: hasColumns
--- Returns whether the table of jobs has the columns of groups. It fails on tables before version 3.
-select exists (select 1 from pragma_table_info('kinetis_queue_jobs') where name = 'group_state') as present
-where not exists (select 1 from kinetis_queue_groups where false);
+-- name: findColumns
+-- Returns whether the tables of migration 0006 exist, and which of the columns that the migrations leave to the queue.
+select
+  exists (select 1 from pragma_table_info('kinetis_queue_jobs'))
+    and exists (select 1 from pragma_table_info('kinetis_queue_outcomes')) as is_migrated,
+  exists (select 1 from pragma_table_info('kinetis_queue_jobs') where name = 'group_state') as has_groups,
+  exists (select 1 from pragma_table_info('kinetis_queue_jobs') where name = 'claim') as has_claim;
+
+-- name: addClaim
+-- Adds the column that migration 0006 leaves to the queue.
+alter table kinetis_queue_jobs add column claim text;
 
 -- name: addName
 -- Adds a column that migration 0003 leaves to the queue.
