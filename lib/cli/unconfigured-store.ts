@@ -35,13 +35,19 @@ export function storeAdvice({ backend }: QueueConnection): string {
   return `Set ${settingOf(backend, 'stateStore')} to the application's state store, and use its name for the connection, or ${settingOf(backend, 'storedName')}.`;
 }
 
+/** Returns a copy of a connection that keeps its state on its own server. */
+export function withOwnStore({ name, backend, reporter }: QueueConnection): QueueConnection {
+  const copy = createConnection({ name, backend, reporter });
+  copy.useStateStore(copy);
+  return copy;
+}
+
 /** Whether a connection's server has records under its stored name. Other records may be another connection's. */
 export async function holdsOwnRecords(
-  { name, backend, reporter }: QueueConnection,
+  connection: QueueConnection,
   { ids = [], queues = [] }: Selection,
 ): Promise<boolean> {
-  const probe = createConnection({ name, backend, reporter });
-  probe.useStateStore(probe);
+  const probe = withOwnStore(connection);
   const { records } = probe.feature(Tracker);
   const hasAny = async (kind: string, groups: readonly string[]): Promise<boolean> => {
     const pages = await Promise.all(

@@ -36,6 +36,8 @@ export class QueuedJob {
 
   /** @internal Set if the reserve has claimed the job. */
   declare claim?: GrantedClaim;
+  /** @internal The job was pushed without a record, and has been neither marked nor delivered before. */
+  declare isLazy?: true;
   /** @internal See `ReservedItem.crashes`. */
   declare readonly crashes?: number;
   /** @internal The arguments after decryption. `body` stays encrypted, because that is what is stored again. */

@@ -16,6 +16,8 @@ export interface AckSettlement {
   readonly operation: 'ack';
   readonly receipt: Receipt;
   readonly followUps: readonly NewJob[];
+  /** @internal It is appended with the ack, which has no follow-ups. The ack is stale unless the lease still has its claim. */
+  readonly outcome?: NewOutcome;
 }
 
 /**
@@ -89,4 +91,14 @@ export interface Failure {
   readonly error: string;
   readonly message: string;
   readonly stack: string | null;
+}
+
+/** @internal A success that the ack of a lazy job appends. */
+export interface NewOutcome {
+  readonly id: string;
+  /** By the worker's clock. */
+  readonly finishedAt: number;
+  /** How long it is kept, by the store's clock. */
+  readonly keptMs: number;
+  readonly value: string;
 }

@@ -20,6 +20,8 @@ export interface NewJob {
   readonly maxLockWaitMs?: number;
   /** @internal The job replaces a message, so a backend that counts attempts itself continues from those in `header`. */
   readonly keepsAttempts?: true;
+  /** @internal The job is tracked, but is stored without a record. */
+  readonly isLazy?: true | undefined;
   /** The group in the job's body. Only a backend with the capability `groups` reads it. */
   readonly group?: string | undefined;
 }

@@ -13,6 +13,17 @@ export function bindMembers<Instance extends object>(instance: Instance): Instan
   return instance;
 }
 
+/** Returns a view of an instance in which `members` replace its own. Unlike `bindMembers()`, it leaves the instance as it is. */
+export function withMembers<Instance extends object>(instance: Instance, members: object): Instance {
+  return new Proxy(instance, {
+    get(_, name) {
+      if (Object.hasOwn(members, name)) return Reflect.get(members, name);
+      const member: unknown = Reflect.get(instance, name);
+      return typeof member === 'function' ? member.bind(instance) : member;
+    },
+  });
+}
+
 const TARGET = Symbol('target');
 
 /** Call it in the constructor of a class that `allowProxies()` has changed. */

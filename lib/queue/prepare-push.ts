@@ -8,6 +8,7 @@ import {
   InvalidQueueArgumentException,
   type JobBody,
   JobDeclarationException,
+  lazyDigitsOf,
   MAX_BODY_BYTES,
   MAX_DELAY_SECONDS,
   type Membership,
@@ -23,6 +24,7 @@ import {
   type Tracking,
   type TrackOption,
   UnserializableJobException,
+  withoutLazyDigit,
 } from '../contract/index.js';
 import { encodeEncryptedEnvelope, encryptArguments, type Keyring } from '../encryption/index.js';
 import { randomIdDigits } from '../internal/random.js';
@@ -37,6 +39,7 @@ import {
   type JobRegistry,
   jobDefinitionOf,
   jobTooLarge,
+  mayHaveSecrets,
   type PushableJob,
   SizeBudget,
   uniqueKeyOf,
@@ -68,6 +71,9 @@ const MAX_CARRIED_BYTES = 64 * 1_024 * 1_024;
 /** Every replay reads all that the steps of its job have stored. */
 const MAX_STEPS_BYTES = 32 * 1_024 * 1_024;
 
+/** Each read of a lazy job's status transfers its message, so a job with larger arguments gets a record. */
+const MAX_LAZY_BYTES = 8 * 1_024;
+
 /** The `NewJob.runAt` of delayed jobs without a group. No public option sets it. */
 export const RUN_AT = new WeakMap<PushableJob, number>();
 
@@ -90,6 +96,13 @@ export interface PushTarget {
   warnOnce(message: string): void;
 }
 
+/** What the pushes of one call share. */
+export interface PushCall {
+  /** The metadata that the application has captured for the call. */
+  readonly captured?: Metadata | undefined;
+  readonly takesLazyJobs?: boolean;
+}
+
 /** A push that has its defaults and that the backend supports. */
 export interface CheckedPush extends PushRequest {
   readonly target: PushTarget;
@@ -109,6 +122,8 @@ export interface CheckedPush extends PushRequest {
   readonly isKeyInStateStore: boolean;
   readonly metadata: Metadata;
   readonly track: Tracking | undefined;
+  /** It needs no record, unless its arguments turn out to be large. */
+  readonly mayBeLazy: boolean;
   readonly group: string | undefined;
 }
 
@@ -145,7 +160,7 @@ export function requestsOfChain(call: string, links: readonly PushEntry[], defau
 export function checkPush(
   request: PushRequest,
   target: PushTarget,
-  captured?: Metadata,
+  { captured, takesLazyJobs = false }: PushCall = {},
   previous?: CheckedPush,
 ): CheckedPush {
   const { job, definition, options, call } = request;
@@ -170,6 +185,13 @@ export function checkPush(
   const delaySeconds =
     options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt);
   const { expiresInSeconds = definition.expiresInSeconds ?? null } = options;
+  const queue = options.queue ?? definition.queue;
+  const metadata = metadataOf(request, captured, previous);
+  const track =
+    trackingOf(options, definition, backend) ?? (isKeyInStateStore ? { isTemporary: true } : undefined);
+  const group = (options.group === undefined ? groupOf(definition, job) : options.group)?.toString();
+  const mayBeLazy =
+    takesLazyJobs && track !== undefined && key === null && !needsRecord(definition, track, metadata, group);
   const push: CheckedPush = {
     job,
     definition,
@@ -177,9 +199,9 @@ export function checkPush(
     call,
     join: request.join,
     target,
-    id: newId(),
+    id: mayBeLazy ? newLazyId(queue) : newId(),
     pushedAt: now().iso,
-    queue: options.queue ?? definition.queue,
+    queue,
     delaySeconds,
     hasLongDelay: delaySeconds > backend.capabilities.maxPushDelaySeconds,
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
@@ -188,17 +210,27 @@ export function checkPush(
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
     isKeyInStateStore,
-    metadata:
-      previous !== undefined && previous.options.metadata === options.metadata
-        ? previous.metadata
-        : withCaptured(call, captured, options.metadata),
-    track:
-      trackingOf(options, definition, backend) ?? (isKeyInStateStore ? { isTemporary: true } : undefined),
-    group: (options.group === undefined ? groupOf(definition, job) : options.group)?.toString(),
+    metadata,
+    track,
+    mayBeLazy,
+    group,
   };
   assertSupported(push, backend);
   if (definition.steps !== undefined) assertStepsWork(push, backend);
   return push;
+}
+
+/** The pushes of one call usually share their metadata. */
+function metadataOf({ call, options }: PushRequest, captured?: Metadata, previous?: CheckedPush): Metadata {
+  return previous !== undefined && previous.options.metadata === options.metadata
+    ? previous.metadata
+    : withCaptured(call, captured, options.metadata);
+}
+
+/** A reader may lack the job's class, and then cannot redact the metadata and the group of a message. */
+function needsRecord(job: JobDefinition, track: Tracking, metadata: Metadata, group: string | undefined) {
+  if (job.steps !== undefined || track.retentionSeconds !== undefined) return true;
+  return mayHaveSecrets(job.args) && (group !== undefined || Object.keys(metadata).length > 0);
 }
 
 /** Whether the backend has no unique keys, so that the connection's state store holds them. */
@@ -285,6 +317,7 @@ export function encodePush(
   const budget = new SizeBudget(MAX_BODY_BYTES);
   const { args, undefinedArgs } = argumentsOf(push, budget);
   const chain = later.length === 0 ? [] : encodeLinks(push, later, budget, batch);
+  const isLazy = push.mayBeLazy && MAX_BODY_BYTES - budget.left <= MAX_LAZY_BYTES;
   const { header, body } = envelopeOf(
     {
       id: push.id,
@@ -295,7 +328,7 @@ export function encodePush(
       maxAttempts: push.maxAttempts,
       metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
       chain,
-      track: push.track,
+      track: isLazy ? { lazy: true, args: push.track?.args } : push.track,
       batch,
       group: push.group,
       steps: stepsOf(push),
@@ -317,7 +350,7 @@ export function encodePush(
     throw jobTooLarge(definition);
   if (definition.steps !== undefined || chain.some(hasSteps))
     assertFitsRecord(push, { body }, 'for a job or a chain with steps');
-  const job = { id, queue, delaySeconds, header, body, group };
+  const job: NewJob = { id, queue, delaySeconds, header, body, group, isLazy: isLazy || undefined };
   return delaySeconds > 0 && RUN_AT.has(push.job) ? { ...job, runAt: RUN_AT.get(push.job) } : job;
 }
 
@@ -463,11 +496,16 @@ export function hashUniqueKey(key: string): string {
 }
 
 /**
- * Returns 32 hexadecimal digits: 12 for the milliseconds since 1970, then 80 random bits. Jobs that are pushed together
+ * Returns 32 hexadecimal digits: 12 for the milliseconds since 1970, then random ones. Jobs that are pushed together
  * are neighbours in a database index, so inserts touch few pages however many jobs are waiting.
  */
 export function newId(): string {
-  return now().hex + randomIdDigits();
+  return now().hex + withoutLazyDigit(randomIdDigits());
+}
+
+/** It still has 68 random bits. */
+function newLazyId(queue: string): string {
+  return now().hex + lazyDigitsOf(queue) + randomIdDigits().slice(3);
 }
 
 let latest = { ms: NaN, iso: '', hex: '' };

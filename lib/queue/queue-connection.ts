@@ -225,6 +225,11 @@ export class QueueConnection implements ObservedConnection {
     return this.stateStoreName === this.name;
   }
 
+  /** Whether a tracked job may be pushed without a record. One in an outbox could not be found by its id. */
+  get takesLazyJobs(): boolean {
+    return this.staging === null && this.#state?.commits.backend?.outcomes !== undefined;
+  }
+
   get hasStateStore(): boolean {
     return this.#state !== null;
   }
@@ -240,7 +245,9 @@ export class QueueConnection implements ObservedConnection {
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
       throw invalid('it is not durable');
     this.stateBackend = backend;
-    this.#state = new StateClient(backend.stateStore(), (message) => this.warnOnce(message), this);
+    let store = backend.stateStore();
+    for (const feature of this.features) store = feature.wrapStateStore?.(store, backend) ?? store;
+    this.#state = new StateClient(store, (message) => this.warnOnce(message), this);
   }
 
   /** All connections of the application, including this one. Until `linkTo()` is called, it knows only itself. */

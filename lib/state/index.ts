@@ -1,5 +1,6 @@
 export * from './ack-commit.js';
 export * from './commits.js';
+export * from './derived-versions.js';
 export * from './pending-push.js';
 export * from './record-poll.js';
 export * from './records.js';

@@ -19,7 +19,8 @@ import { isTimerKind } from './timers.js';
 import { UnreadableRecord } from './unreadable.js';
 
 const PAGE_SIZE = 200;
-const TOMBSTONE = 'null';
+/** The value of a record that reads as absent. */
+export const TOMBSTONE = 'null';
 
 /** The options of a public method that returns a page. */
 export const PAGE = {

@@ -14,6 +14,8 @@ export interface MemoryEntry {
   header: JobHeader | null;
   /** Counts deliveries and requeues. A receipt is valid while it has the same serial. */
   serial: number;
+  /** See `ClaimedMessage`. */
+  claim: string | null;
   state: 'ready' | 'delayed' | 'reserved' | 'gone';
   /** When the job became ready, becomes ready or loses its lease, depending on `state`. In milliseconds. */
   dueAt: number;
@@ -32,8 +34,8 @@ function rankOf(entry: MemoryEntry): number {
   return typeof rank === 'number' ? rank : 0;
 }
 
-export function changeHeader(entry: MemoryEntry, changes: HeaderChanges): void {
-  entry.serial += 1;
+export function changeHeader(entry: MemoryEntry, changes: HeaderChanges, step = 1): void {
+  entry.serial += step;
   if (entry.header !== null) entry.header = { ...entry.header, ...changes, serial: entry.serial };
 }
 

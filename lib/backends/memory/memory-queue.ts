@@ -100,7 +100,8 @@ export class MemoryQueue {
       seq,
       storedAt: now,
       header: job.header,
-      serial: 0,
+      serial: Number.isSafeInteger(job.header?.serial) ? job.header.serial : 0,
+      claim: null,
       state: 'ready',
       dueAt: now,
     };

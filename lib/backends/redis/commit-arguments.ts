@@ -3,6 +3,7 @@ import {
   areUniform,
   CLAIMABLE_FEATURES,
   type Commit,
+  mayBeLazy,
   type NewJob,
   type ReserveClaim,
   type StateCheck,
@@ -55,16 +56,27 @@ export function mergePushes(changes: readonly Commit[]): Commit | undefined {
   return areDistinct && areSimpleJobs(store) ? { writes, store } : undefined;
 }
 
+/** The server has already accepted a lazy job, so its record does not count as new. */
+function addsRecord({ ifVersion, put, name }: StateWrite): boolean {
+  return ifVersion === null && put !== null && !mayBeLazy(name);
+}
+
+function actionOf({ marks: [mark] = [], remove, store = [] }: Commit, isMerged: boolean) {
+  if (mark !== undefined) return ['mark', `${mark.id} ${mark.serial}`] as const;
+  if (!isMerged && (remove !== undefined || !areSimpleJobs(store)))
+    return ['store', remove?.id ?? ''] as const;
+  return [isMerged ? 'merged' : 'push', store[0] ? headOf(store[0].header) : ''] as const;
+}
+
 export function addCommit(args: Argument[], change: Commit, isMerged = false): void {
-  const { writes, remove, store = [] } = change;
+  const { writes, store = [] } = change;
   const records = recordsOf(change);
-  const isNew = store.length > 0 || writes.some(({ ifVersion, put }) => ifVersion === null && put !== null);
-  const isPush = isMerged || (remove === undefined && areSimpleJobs(store));
-  const action = isMerged ? 'merged' : isPush ? 'push' : 'store';
-  const target = isPush ? store[0] && headOf(store[0].header) : remove?.id;
+  const isNew = store.length > 0 || writes.some(addsRecord);
+  const [action, target] = actionOf(change, isMerged);
+  const isPush = action === 'push' || action === 'merged';
   const setLength = beginCommit(args, writes);
   // The last two are the lengths of the next two parts.
-  const listsAt = args.push(Number(isNew), action, target ?? '', 0, 0);
+  const listsAt = args.push(Number(isNew), action, target, 0, 0);
   addNewRecords(args, records.filter(isNewRecord));
   const writesAt = args.length;
   for (const record of records) if (!isNewRecord(record)) addWriteOrCheck(args, record);

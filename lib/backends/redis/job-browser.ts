@@ -30,7 +30,7 @@ export const QUICK = { depth: 1_000, neighbours: 200 };
 const NEIGHBOURS_PAGE = 200;
 
 /** The server does nothing else while a script runs. */
-const IDS_PER_SCRIPT = 100;
+export const IDS_PER_SCRIPT = 100;
 
 /** A scan can miss a job without a locator that a worker moves meanwhile. A key whose job was deleted by hand is never found. */
 const MOST_SCANS_FOR_KEY = 5;
@@ -233,7 +233,7 @@ export async function findByKey(
   }
 }
 
-function jobOf(queue: string, found: Found): StoredJob | null {
+export function jobOf(queue: string, found: Found): StoredJob | null {
   if (typeof found === 'number') return null;
   const [state, member, dueAt, largeBody] = found;
   return storedJobOf(queue, String(state) as JobState, member, dueAt, largeBody);

@@ -35,6 +35,11 @@ export function notificationChannel(prefix: string): string {
   return `${prefix}:hints`;
 }
 
+/** Workers do not subscribe to it, because it names every job that finishes. */
+export function resultsChannel(prefix: string): string {
+  return `${prefix}:results`;
+}
+
 /** A queue is registered again after this long, in case the server was emptied. */
 const REGISTER_EVERY_MS = 60_000;
 

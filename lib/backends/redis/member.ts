@@ -131,13 +131,17 @@ export function argumentsOf(job: NewJob): Argument[] {
 }
 
 /**
- * Returns the arguments of scripts/store-plain.lua, or null if it cannot store one of the jobs. Many jobs share one
+ * Returns the shorter script for the jobs and its arguments, or null if neither can store all of them. Many jobs share one
  * argument, because an argument costs the client and the server more than its bytes do.
  */
-export function plainArgumentsOf(jobs: readonly NewJob[]): Argument[] | null {
+export function shortStoreOf(jobs: readonly NewJob[]): ['storePlain' | 'storeTracked', Argument[]] | null {
   if (!areUniform(jobs) || jobs[0].delaySeconds !== 0 || rankOf(jobs[0]) !== 0) return null;
   if (jobs[0].group !== undefined) return null;
-  if (jobs[0].header.v >= FEATURES_VERSION && jobs.some(({ body }) => mentionsTracking(body))) return null;
+  const tracked =
+    jobs[0].header.v < FEATURES_VERSION
+      ? 0
+      : jobs.filter((job) => job.isLazy ?? mentionsTracking(job.body)).length;
+  if (tracked > 0 && tracked < jobs.length) return null;
   const lines: string[] = [];
   for (const { id, body } of jobs) {
     // A push writes no line breaks, but a job that is moved from another backend may contain them.
@@ -148,5 +152,5 @@ export function plainArgumentsOf(jobs: readonly NewJob[]): Argument[] | null {
   for (let from = 0; from < lines.length; from += 2 * JOBS_PER_ARGUMENT) {
     args.push(lines.slice(from, from + 2 * JOBS_PER_ARGUMENT).join('\n'));
   }
-  return args;
+  return [tracked === 0 ? 'storePlain' : 'storeTracked', args];
 }

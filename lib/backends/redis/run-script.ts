@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import type { Argument, Purpose, RedisConnection } from './connection.js';
 import { MAX_ARGUMENTS, packArguments } from './packed-arguments.js';
 import { replyCodeOf } from './server-errors.js';
@@ -23,4 +24,10 @@ export async function runScript<Reply>(
     if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
     return (await connection.send('eval', all.with(0, source), purpose)) as Reply;
   }
+}
+
+/** Returns a script that can call another one as the function `name`, with the keys and the arguments for that. */
+export function withFunction(script: Script, name: string, inner: Script): Script {
+  const source = `local function ${name}(KEYS, ARGV)\n${inner.source}\nend\n${script.source}`;
+  return { source, sha: hash('sha1', source) };
 }

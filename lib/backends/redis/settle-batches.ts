@@ -12,6 +12,7 @@ import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { argumentsOf } from './member.js';
+import { OutcomeAcks } from './outcome-acks.js';
 import { isGrouped, isTracked, outcomeOf, receiptOf, type RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, translateError } from './server-errors.js';
@@ -26,6 +27,7 @@ export class SettleBatches {
   readonly #settings: RedisSettings;
   readonly #sizeLimit: SizeLimit;
   readonly #retention: RetentionWarnings;
+  readonly outcomeAcks: OutcomeAcks;
   /** A reserve takes the plain acks from these (ADR 0022). */
   readonly batchers = new Batchers<Settlement, SettleOutcome>((queue) => ({
     maxSize: MAX_SETTLE_BATCH,
@@ -44,17 +46,18 @@ export class SettleBatches {
     this.#settings = settings;
     this.#sizeLimit = sizeLimit;
     this.#retention = retention;
+    this.outcomeAcks = new OutcomeAcks(keyspace);
   }
 
   settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const receipts = settlements.map(receiptOf);
     return Promise.all(
       settlements.map((settlement, index) => {
-        const batcher = this.batchers.of((receipts[index] as RedisReceipt).queue);
+        const { queue } = receipts[index] as RedisReceipt;
         const followUps = followUpsOf(settlement);
-        if (!followUps.some(this.#sizeLimit.needsCheck)) return batcher.add(settlement);
+        if (!followUps.some(this.#sizeLimit.needsCheck)) return this.#add(queue, settlement);
         return this.#sizeLimit.check(followUps, 'ack()').then<SettleOutcome, SettleOutcome>(
-          (error) => (error === null ? batcher.add(settlement) : { status: 'refused', error }),
+          (error) => (error === null ? this.#add(queue, settlement) : { status: 'refused', error }),
           (error: unknown) => failedSettlement(translateError(error, 'ack()')),
         );
       }),
@@ -63,10 +66,12 @@ export class SettleBatches {
 
   /** The short path for the way most jobs end: an ack that stores nothing. */
   ackAlone(ack: Settlement): Promise<readonly SettleOutcome[]> {
-    return this.batchers
-      .of(receiptOf(ack).queue)
-      .add(ack)
-      .then((outcome) => [outcome]);
+    return this.#add(receiptOf(ack).queue, ack).then((outcome) => [outcome]);
+  }
+
+  #add(queue: string, settlement: Settlement): Promise<SettleOutcome> {
+    const hasOutcome = settlement.operation === 'ack' && settlement.outcome !== undefined;
+    return hasOutcome ? this.outcomeAcks.add(queue, settlement) : this.batchers.of(queue).add(settlement);
   }
 
   async #sendSettlements(queue: string, settlements: readonly Settlement[]): Promise<SettleOutcome[]> {

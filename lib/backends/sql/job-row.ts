@@ -233,7 +233,12 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
 }
 
 /** Validates nothing: the worker decides what to do with a malformed job. */
-export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ClaimedItem {
+export function reservedItemOf(
+  row: SqlRow,
+  token: string,
+  defaultLeaseSeconds: number,
+  hasLeaseClaim: boolean,
+): ClaimedItem {
   const queue = String(row['queue']);
   const isGrouped = (row['group_name'] ?? null) !== null;
   const at = row['started_at'];
@@ -244,6 +249,8 @@ export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: 
     header: rawHeaderOf(row),
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),
+    // The reserve of a queue with limits or groups stores none.
+    hasLeaseClaim: hasLeaseClaim && start === undefined,
   };
   if (row['claimed_at'] !== undefined) return Object.assign(item, { claimedAt: Number(row['claimed_at']) });
   return isGrouped ? Object.assign(item, { group: decodeGroup(row['group_name']) }) : item;

@@ -96,6 +96,29 @@ due_at = (select kinetis_now()) + round(
   1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
 )::bigint
 
+-- name: claimLease
+-- The assignment that stores a worker's claim with the first lease of a job that may be lazy (ADR 0094). On MySQL it must
+-- precede that of the serial.
+claim = case when v = 2 and serial < 2 then :leaseClaim else claim end
+
+-- name: keepOutcomes
+-- Appends the outcomes of the acks in `gone` on PostgreSQL. The lists have an entry for each ack with an outcome.
+-- keptValue: the values, with a record separator (U+001E) before each.
+kept as (
+  insert into kinetis_queue_outcomes (finished_at, expires_at, id, queue, value)
+  select finished_at, (select kinetis_now()) + kept_ms, id, queue, value
+  from unnest(
+    (select :keptSeq::bigint[]), (select :finishedAt::bigint[]), (select :keptMs::bigint[]), (select :keptId::uuid[]),
+    (select (string_to_array(:keptValue, e'\x1e'))[2:])
+  ) as given (seq, finished_at, kept_ms, id, value)
+  join gone using (seq)
+  on conflict do nothing
+)
+
+-- name: isGivenOutcome
+-- Takes the values of `textList()`. Each text must be an id.
+/*if postgresql: id = any ((select :texts::text[]::uuid[])::uuid[]) */ /*if sqlite mysql: kinetis_is_given(id) */
+
 -- name: isLeased
 -- Whether a job of the queue is reserved and has no group. `is true` keeps the condition from choosing an index.
 (queue = :queue and state = 2 and due_at < kinetis_group_ready()) is true

@@ -40,6 +40,8 @@ export function mayBeCausedByOneRequest(error: unknown): boolean {
   return error instanceof UnserializableJobException || failedAs(error, 'invalid');
 }
 
+export const lacksTable = (error: unknown) => failedAs(error, 'schema', 'forbidden');
+
 /** The end of every message about missing or outdated tables. */
 const MIGRATE_HINT =
   'Run `npx kinetis-queue migrate`. For a connection in code, package.json or --config must name its file. ' +

@@ -5,14 +5,15 @@ import {
   type SettleOutcome,
   UnserializableJobException,
 } from '../../contract/index.js';
-import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
+import { type FencedSettlement, outcomeOf, type SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlSession, waitedInVain } from './executor/sql-executor.js';
 import { holdGroups, holdsGroup } from './groups/group-holds.js';
 import { returnsToGroup, settleWithGroups } from './groups/grouped-jobs.js';
 import { asSqlReceipt, SqlReceipt } from './job-row.js';
-import { noFreeConnection, translateError } from './server-errors.js';
+import { lacksTable, noFreeConnection, translateError } from './server-errors.js';
 import { SqlBatcher } from './sql-batcher.js';
 import type { SqlClient } from './sql-client.js';
+import type { SqlStateStore } from './state/sql-state-store.js';
 
 /** The most settlements in one transaction. */
 const MAX_BATCH = 500;
@@ -25,23 +26,28 @@ export class SettleBatches {
   /** The waiting reserves, each with the settlements that it still waits for. */
   readonly #waitingReserves = new Map<() => void, Set<FencedSettlement>>();
   readonly #limitsConcurrency: (queue: string) => boolean;
+  readonly #state: SqlStateStore;
 
   /** In a queue that limits its concurrency, a plain ack also lets a job start. */
-  constructor(client: SqlClient, acquireTimeoutMs: number, limitsConcurrency: (queue: string) => boolean) {
+  constructor(client: SqlClient, state: SqlStateStore, limitsConcurrency: (queue: string) => boolean) {
+    this.#state = state;
     this.#limitsConcurrency = limitsConcurrency;
     this.batcher = new SqlBatcher({
       schedule: client.scheduleBatch,
       maxCount: MAX_BATCH,
-      acquireTimeoutMs,
+      acquireTimeoutMs: state.settings.acquireTimeoutMs,
       keyOf: ({ receipt }) => receipt.key,
       canBeTaken: isPlainAck,
       longestLockWaitMs: () => client.longestLockWaitMs,
       onBlocked: (entry) => this.stopWaitingFor(entry),
-      run: (entries, timeoutMs) =>
-        client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), {
-          acquireTimeoutMs: timeoutMs,
-          isSettlement: true,
-        }),
+      // Other jobs must not wait for the table of outcomes, or fail with it.
+      isSuspect: (entry) => outcomeOf(entry) !== undefined,
+      isOfOneRequest: lacksTable,
+      run: (entries, timeoutMs) => {
+        if (entries.some(outcomeOf)) state.hasBacklog = false;
+        const options = { acquireTimeoutMs: timeoutMs, isSettlement: true };
+        return client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), options);
+      },
     });
   }
 
@@ -59,7 +65,7 @@ export class SettleBatches {
     if (settlements.length !== 1 || !(settlement?.receipt instanceof SqlReceipt)) return null;
     const entry = { settlement, receipt: settlement.receipt };
     if (!isPlainAck(entry) || this.#limitsConcurrency(entry.receipt.queue)) return null;
-    return this.batcher.add(entry).then(outcomesOfAck, failureOfAck);
+    return this.batcher.add(entry).then((applied) => [this.#resultOf(entry, applied)], failureOfAck);
   }
 
   get isRequeuing(): boolean {
@@ -78,8 +84,17 @@ export class SettleBatches {
 
   #add(entry: FencedSettlement): Promise<SettleOutcome> {
     const { operation } = entry.settlement;
-    const outcome = this.batcher.add(entry).then(outcomeOf, (error) => notSettled(error, `${operation}()`));
+    const outcome = this.batcher.add(entry).then(
+      (applied) => this.#resultOf(entry, applied),
+      (error) => notSettled(error, `${operation}()`),
+    );
     return operation === 'extend' ? outcome : this.beforeReserves(entry, outcome);
+  }
+
+  #resultOf(entry: FencedSettlement, applied: boolean): SettleOutcome {
+    const outcome = outcomeOf(entry);
+    if (applied && outcome) this.#state.announce([outcome.id]);
+    return { status: applied ? 'applied' : 'stale' };
   }
 
   /** Makes later reserves wait for a settlement, if it may let a job start. */
@@ -140,11 +155,6 @@ function isPlainAck({ settlement }: FencedSettlement): boolean {
   return settlement.operation === 'ack' && settlement.followUps.length === 0;
 }
 
-function outcomeOf(applied: boolean): SettleOutcome {
-  return { status: applied ? 'applied' : 'stale' };
-}
-
-const outcomesOfAck = (applied: boolean): SettleOutcome[] => [outcomeOf(applied)];
 const failureOfAck = (error: unknown): SettleOutcome[] => [notSettled(error, 'ack()')];
 
 export function notSettled(error: unknown, action: string): ReturnType<typeof failedSettlement> {

@@ -4,7 +4,6 @@ import { SETTLING_MS } from '../../api/inspect/index.js';
 import {
   canComplete,
   type CommitOutcome,
-  type BuiltInBackend,
   ID_PATTERN,
   inKnownQueue,
   type StateWrite,
@@ -41,9 +40,8 @@ export function shortRemovalOf(binding: QueueBinding, id: string): Promise<Short
 async function prepareAll(binding: QueueBinding, ids: readonly string[]) {
   const { connection, statuses, notes } = binding;
   const { commits, store } = statuses.client;
-  const { backend } = commits;
   // An outbox may hold a second copy of a job.
-  if (backend === null || connection.staging !== null) return [];
+  if (commits.backend === null || connection.staging !== null) return [];
   const targets = await targetsOf(binding, ids);
   if (targets.length === 0) return [];
   const [{ now, records }, noted] = await Promise.all([
@@ -65,7 +63,7 @@ async function prepareAll(binding: QueueBinding, ids: readonly string[]) {
     const record = noted.records[index];
     if (record) writes.push(notes.replacementOf(nativeId, { now, record }, null));
     if (forget) writes.push(forget);
-    removals.set(id, { entry, remove: () => deleteWithRecords(binding, backend, entry, writes) });
+    removals.set(id, { entry, remove: () => deleteWithRecords(binding, entry, writes) });
   }
   return ids.map((id) => removals.get(id));
 }
@@ -103,12 +101,11 @@ function isSelfContained(
 
 async function deleteWithRecords(
   binding: QueueBinding,
-  backend: BuiltInBackend,
   entry: JobEntry,
   writes: StateWrite[],
 ): Promise<boolean> {
   const remove = hasEnded(entry.state) ? undefined : { queue: binding.queue, id: entry.nativeId };
-  const commit = () => backend.commit({ writes, remove }).then(isApplied);
+  const commit = () => binding.statuses.client.commits.atOnce({ writes, remove }).then(isApplied);
   if (remove) return commit();
   if (entry.id !== entry.nativeId && (await hasSuccessor(binding, entry))) return false;
   return (entry.state === 'failed' ? deleteFailed : deleteCompleted)(binding, entry, commit);

@@ -131,10 +131,11 @@ async function moveQueue(
   const move = { tally, stop, onBatch: () => progress.update(tally.processed) };
   try {
     // Delayed jobs go first, so that a job that becomes due in the meantime is moved with the ready ones.
-    if (canBrowse(backend)) await moveListed(backend, new Destination(destination, tally), move, 'delayed');
+    if (canBrowse(backend))
+      await moveListed(backend, new Destination(source.connection, destination, tally), move, 'delayed');
     // The limit ends the move even if producers push as fast as jobs are moved.
     const limit = backend.capabilities.exactCounts ? (await backend.count(tally.queue)).ready : Infinity;
-    await moveAllReady(backend, new Destination(destination, tally), move, limit);
+    await moveAllReady(backend, new Destination(source.connection, destination, tally), move, limit);
   } finally {
     progress.end();
   }

@@ -11,6 +11,7 @@ import {
   type JobState,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
+  outcomesOf,
   type QueueBackend,
   retentionOf,
   SchemaOutdatedException,
@@ -18,6 +19,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { entryOf, isNamedLikeOutbox, outboxOf } from '../../features/outbox/index.js';
+import { outcomeScans } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import type { Awaitable } from '../../state/index.js';
 import type { QueueConnection } from '../../queue/index.js';
@@ -80,7 +82,11 @@ async function recordSources(connection: QueueConnection): Promise<(TextSource |
     if (stateBackend === null && error instanceof SchemaOutdatedException) return [];
     throw error;
   });
-  return scans.map((scan) => ({
+  const outcomes = outcomesOf(holder);
+  // Outcomes belong to the connection that has their queues.
+  const owner = holder === backend ? connection.storedName : '';
+  const ofOutcomes = outcomes ? await outcomeScans(outcomes, (queue) => `${owner}:${queue}:succeeded`) : [];
+  return [...scans, ...ofOutcomes].map((scan) => ({
     label,
     async read(page) {
       const { records, cursor } = await scan(page);

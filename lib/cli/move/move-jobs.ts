@@ -169,7 +169,7 @@ async function moveBatch(
     }
     receipts.set(job, item.receipt);
     // An earlier move cannot have stored a job that is now delivered for the first time.
-    (job.header.serial > 1 && (await to.has(job)) ? alreadyThere : toStore).push(job);
+    (Number(item.header?.serial) > 1 && (await to.has(job)) ? alreadyThere : toStore).push(job);
   }
   await finish(
     alreadyThere,

@@ -2,6 +2,7 @@
 import type { Receipt } from '../settlement.js';
 import type { StateWrite } from '../state-store.js';
 import type { NewJob } from '../store.js';
+import type { Mark } from './outcomes.js';
 
 export type StateCheck = Omit<StateWrite, 'put'>;
 
@@ -13,14 +14,19 @@ export interface Commit {
   /** A job that is ready or delayed, as for `removeJob()`. Its unique key is free for `store`. */
   readonly remove?: Pick<NewJob, 'queue' | 'id'> | undefined;
   readonly store?: readonly NewJob[] | undefined;
+  /**
+   * The messages of lazy jobs that `writes` gives a record. Each loses its claim, so that no ack appends its outcome. A waiting
+   * one also gets a serial that no first delivery follows. Such a commit settles no delivery.
+   */
+  readonly marks?: readonly Mark[] | undefined;
   /** The delivery to ack. Such a commit removes and stores no other job. */
   readonly settle?: Receipt;
 }
 
 /**
  * Only `applied` and `unknown` can have changed anything.
- * - `conflict`: a record has another version, the job to remove is reserved or gone, or the delivery has ended. If none of
- *   that is so, `duplicates` has the ids of the jobs whose unique keys are held.
+ * - `conflict`: a record has another version, the job to remove is reserved or gone, a message to mark has changed, or the
+ *   delivery has ended. If none of that is so, `duplicates` has the ids of the jobs whose unique keys are held.
  * - `unsupported`: the server cannot apply this change at once.
  */
 export type CommitOutcome =

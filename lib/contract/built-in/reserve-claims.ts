@@ -15,11 +15,20 @@ export interface ReserveClaim {
   readonly appVersion?: string | null | undefined;
 }
 
-/** `requestedAt` is a `performance.now()` time, and `claimedAt` is the store's. */
+/** What a worker asks of one reserve. Claiming records costs more, so it leaves that out while its jobs are lazy. */
+export interface WantedClaims {
+  readonly fields: ReserveClaim;
+  /** The same fields as a `leaseClaim`. */
+  readonly text: string;
+  readonly includesRecords: boolean;
+}
+
+/** `requestedAt` is a `performance.now()` time. */
 export interface GrantedClaim {
   readonly fields: ReserveClaim;
   readonly requestedAt: number;
-  readonly claimedAt: number;
+  /** The store's time at which it has claimed the record. It is undefined if the claim is part of a lazy job's lease. */
+  readonly claimedAt: number | undefined;
 }
 
 /** Any other feature in `requires` may keep a job from starting. That list is the last field of a body. */
@@ -27,6 +36,8 @@ export const CLAIMABLE_FEATURES = ['track', 'backoff', 'debounce', 'key', 'steps
 
 export interface ClaimingOptions extends ReserveOptions {
   readonly claim?: ReserveClaim | undefined;
+  /** Printable ASCII without spaces. A reserve may store it with the lease of each tracked job in its first delivery. */
+  readonly leaseClaim?: string | undefined;
   /** Set by a worker or a relay, which keeps reserving. A job that is expensive to find may then be left to a later reserve. */
   readonly isRepeated?: boolean | undefined;
 }
@@ -34,4 +45,6 @@ export interface ClaimingOptions extends ReserveOptions {
 export interface ClaimedItem extends ReservedItem {
   /** The store's time, if the reserve has claimed the job. Two copies of a job never both have it. */
   readonly claimedAt?: number | undefined;
+  /** The reserve has stored the `leaseClaim`, if this is the first delivery of a tracked job. */
+  readonly hasLeaseClaim?: boolean;
 }

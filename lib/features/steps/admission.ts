@@ -35,7 +35,7 @@ function mayBeLateChild({ job }: HeldDelivery): boolean {
  * happens once, or twice on RabbitMQ, where the first delivery has the serial 0.
  */
 function mayHaveGainedSteps({ tracker }: Steps, { job, isCompleted }: HeldDelivery): boolean {
-  const isUnclaimed = job.body.track !== undefined && job.claim === undefined;
+  const isUnclaimed = job.body.track !== undefined && job.claim === undefined && !job.isLazy;
   return isUnclaimed && hasMovedBefore(job.header) && !isCompleted && tracker.connection.hasStateStore;
 }
 

@@ -1,5 +1,6 @@
 import {
   type Capabilities,
+  FIRST_DELIVERY_SERIAL,
   type GrantedClaim,
   JobCancelledException,
   LeaseLostException,
@@ -11,16 +12,19 @@ import { uniqueText } from '../../internal/random.js';
 import { DeliveryData, type HeldDelivery, storedProgress } from '../../queue/index.js';
 import {
   ABSENT,
+  type AckCommit,
   type Awaitable,
+  LEASED_VERSION,
   NEW_VERSION,
   newView,
+  outcomeVersion,
   POLL_MS,
   type RecordChange,
   type RecordWatcher,
 } from '../../state/index.js';
 import { LogTail, withoutSecrets } from './job-details.js';
 import { claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
-import type { JobRecords } from './job-records.js';
+import { type JobRecords, keptFor } from './job-records.js';
 import {
   afterDelivery,
   cancellationOverruled,
@@ -33,6 +37,7 @@ import {
   type RunExtra,
   withErrorOfFailure,
 } from './job-status.js';
+import { outcomeValueOf } from './lazy-status.js';
 import { kindOfMessage, knownFromStatus, type MessageKind } from './message-kind.js';
 
 /** The length of a claim if neither the backend nor the job has a lease. */
@@ -44,6 +49,8 @@ const RENEW_AFTER = 1 / 3;
 /** `progress()` waits for its write for this long at most, so that an outage does not hold up the job. */
 const PROGRESS_WAIT_MS = 1_000;
 const MAX_SHOWN_STEPS = 20;
+/** Each poll of a lazy job transfers its message, so one that has run for this long gets its record. */
+const LONGEST_LAZY_MS = 1_000;
 
 /** A feature that reads before the claim can bring the status along. */
 export const KNOWN_STATUS = new DeliveryData<StatusView>();
@@ -113,7 +120,7 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#options = options;
     this.job = delivery.job;
     this.#run = this.job.claim?.fields.run ?? uniqueText();
-    this.#view = KNOWN_STATUS.get(delivery) ?? newView(id);
+    this.#view = KNOWN_STATUS.get(delivery) ?? newView(id, this.job.isLazy ? LEASED_VERSION : NEW_VERSION);
   }
 
   get view(): StatusView {
@@ -125,12 +132,16 @@ export class Claim implements RecordWatcher<StatusView> {
   }
 
   /** Continues the claim that the job's reserve has taken. Returns whether the job may start without `take()`. */
-  adopt({ fields, requestedAt, claimedAt: now }: GrantedClaim): boolean {
-    const { run } = fields;
-    const value = claimedByReserve(this.#fresh(), fields);
-    this.#view = { now, record: { name: this.job.id, version: run, value: '', updatedAt: now }, value };
-    if (this.job.attempts === 1) this.firstClaimedAt = now;
-    this.#isDoubtful = performance.now() - requestedAt > POLL_MS || this.job.attempts !== 1;
+  adopt({ fields, requestedAt, claimedAt }: GrantedClaim): boolean {
+    const { id, attempts, body } = this.job;
+    const isLazy = claimedAt === undefined;
+    const [now, version] = isLazy ? [fields.startedAt, LEASED_VERSION] : [claimedAt, fields.run];
+    const value = claimedByReserve(this.#fresh(), isLazy ? { ...fields, claimMs: this.lengthMs } : fields);
+    this.#view = { now, record: { name: id, version, value: '', updatedAt: now }, value };
+    if (attempts === 1) this.firstClaimedAt = now;
+    // A lazy job whose class has gained steps needs its record.
+    const hasChanged = attempts !== 1 || (isLazy && body.steps !== undefined);
+    this.#isDoubtful = hasChanged || performance.now() - requestedAt > POLL_MS;
     if (this.#isDoubtful) return false;
     this.#taken = value;
     this.#records.poll.publish(this.job.id, this.#view);
@@ -161,7 +172,7 @@ export class Claim implements RecordWatcher<StatusView> {
       job.id,
       (seen) => this.#factsOf(seen, claimant.fresh),
       (known, seen) => afterDelivery(known, seen, claimant, Date.now()),
-      this.#view,
+      this.#knownView,
     );
     const { value: record } = (this.#view = view);
     if (facts.found?.run !== undefined && !this.owns(facts.found)) this.predecessor = facts.found.run;
@@ -176,8 +187,8 @@ export class Claim implements RecordWatcher<StatusView> {
 
   async #factsOf({ record, value }: StatusView, fresh: JobRecord): Promise<DeliveryFacts> {
     const { job } = this;
-    const found =
-      record?.version === NEW_VERSION ? fresh : (value ?? (await this.#records.unsettled.read(job.id)).value);
+    const isNew = record?.version === NEW_VERSION || (record?.version === LEASED_VERSION && value === null);
+    const found = isNew ? fresh : (value ?? (await this.#records.unsettled.read(job.id)).value);
     // A second message that was requeued has the same header as a job that a tool has retried without the state store.
     const mayBeCopy = found?.failedDelivery !== undefined && job.body.completed === undefined;
     this.#isAmongFailedJobs = mayBeCopy && (await this.#options.isAmongFailedJobs(job));
@@ -234,8 +245,10 @@ export class Claim implements RecordWatcher<StatusView> {
       const leftMs = claimLeftMs(view);
       // Without automatic renewals, the claim follows the handler's own calls of `extend()`.
       const renews = this.#options.renews || (lease?.endsAt ?? 0) - performance.now() > leftMs + POLL_MS;
-      if ((renews && leftMs <= this.lengthMs * (1 - RENEW_AFTER)) || !this.#isProgressStored)
-        void this.#renew();
+      const isDue = this.#isLazy
+        ? this.#delivery.durationMs >= Math.min(LONGEST_LAZY_MS, this.lengthMs * RENEW_AFTER)
+        : leftMs <= this.lengthMs * (1 - RENEW_AFTER);
+      if ((renews && isDue) || !this.#isProgressStored) void this.#renew();
     }
   }
 
@@ -258,9 +271,30 @@ export class Claim implements RecordWatcher<StatusView> {
       const end = hasStarted ? ({ outcome: 'cancelled', finishedAt: Date.now() } as const) : {};
       return claimReleased(withErrorOfFailure(held, this.extra), end);
     };
-    return ack
-      ? (this.#records.end(ack, job.id, change, this.#view) as StatusView).value
-      : this.#endBeforeAck(change);
+    if (ack === undefined) return this.#endBeforeAck(change);
+    // After this worker's own fetch has reclaimed the job, a worker of an earlier version may have given it a record.
+    if (this.#isLazy && job.header.serial <= FIRST_DELIVERY_SERIAL)
+      return this.#endWithOutcome(ack, change(this.#view.value) as JobRecord);
+    return (this.#records.end(ack, job.id, change, this.#view) as StatusView).value;
+  }
+
+  #endWithOutcome(ack: AckCommit, succeeded: JobRecord): JobRecord {
+    const { id, queue } = this.job;
+    const { kind, poll } = this.#records;
+    const { inMs: keptMs } = keptFor(this.#records.historyOf(queue).maxAgeSeconds);
+    const outcome = {
+      id,
+      finishedAt: succeeded.finishedAt as number,
+      keptMs,
+      value: outcomeValueOf(succeeded),
+    };
+    ack.appended = { kind, outcome };
+    ack.onApplied.push((now) => {
+      if (!poll.isWatched(id)) return;
+      const record = { name: id, version: outcomeVersion(queue), value: '', updatedAt: now };
+      poll.publish(id, { now, record, value: succeeded });
+    });
+    return succeeded;
   }
 
   async #endBeforeAck(
@@ -327,6 +361,22 @@ export class Claim implements RecordWatcher<StatusView> {
   }
 
   #update(change: RecordChange<JobRecord>): Promise<JobRecord | null> {
-    return this.#records.update(this.job.id, change, this.#view).then((view) => (this.#view = view).value);
+    return this.#records
+      .update(this.job.id, change, this.#knownView)
+      .then((view) => (this.#view = view).value);
+  }
+
+  /** As far as this run knows, the job has no record. */
+  get #isLazy(): boolean {
+    return this.#view.record?.version === LEASED_VERSION;
+  }
+
+  /**
+   * Creating a record checks only that there is none. That is also so if this run's ack has appended an outcome, or if another worker
+   * has finished the job and the history has dropped it. If either is possible, the status must be read.
+   */
+  get #knownView(): StatusView | undefined {
+    const delivery = this.#delivery;
+    return this.#isLazy && (delivery.isRepeating || isStaleDelivery(delivery)) ? undefined : this.#view;
   }
 }

@@ -44,6 +44,7 @@ export {
 export * from './message-kind.js';
 export type * from './neighbours.js';
 export * from './outages.js';
+export { outcomeScans } from './outcome-scans.js';
 export { isIdleSince, looksPurged, repairPurges } from './purges.js';
 export { isDeleted, repairRemovals } from './removals.js';
 export * from './reschedule.js';

@@ -1,9 +1,9 @@
 import * as v from 'valibot';
-import { NAME, parseArgument } from '../../contract/index.js';
+import { NAME, outcomesOf, parseArgument } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { BOOLEAN, type EntriesOf, oneOf, strictOptions } from '../../internal/options.js';
-import { deletionOptions, timeAgo } from '../../queue/index.js';
+import { deletionOptions, type QueueConnection, timeAgo } from '../../queue/index.js';
 import { assertWritten, PAGE } from '../../state/index.js';
 import { HistoryTrimmer } from './history-trimmer.js';
 import { type JobDetails, readDetails } from './job-details.js';
@@ -15,6 +15,7 @@ import {
   statusOf,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
+import { removeExpiredOutcomes } from './outcome-expiry.js';
 
 /** The options of `history.list()`. */
 export interface HistoryListOptions {
@@ -109,13 +110,19 @@ const DELETE_LIMIT = 1_000;
 /** A worker's share of the retention: it trims the history of its own queues, and removes expired records of any kind. */
 export class HistorySweeper {
   readonly trimmer: HistoryTrimmer;
+  readonly #connection: QueueConnection;
   readonly #records: JobRecords;
   readonly #worker: { readonly queues: readonly string[] };
   readonly #sweeps = new InFlight();
   #sweptAt = -Infinity;
 
-  constructor(connection: string, records: JobRecords, worker: { readonly queues: readonly string[] }) {
-    this.trimmer = new HistoryTrimmer(connection, records);
+  constructor(
+    connection: QueueConnection,
+    records: JobRecords,
+    worker: { readonly queues: readonly string[] },
+  ) {
+    this.trimmer = new HistoryTrimmer(connection.storedName, records);
+    this.#connection = connection;
     this.#records = records;
     this.#worker = worker;
   }
@@ -133,12 +140,23 @@ export class HistorySweeper {
 
   async #sweep(signal: AbortSignal): Promise<number> {
     const isDue = performance.now() - this.#sweptAt >= SWEEP_MS;
-    const hasMore = isDue && (await this.#records.client.store.removeExpired(DELETE_LIMIT)) >= DELETE_LIMIT;
+    const hasMore = isDue && (await this.#removeExpired()) >= DELETE_LIMIT;
     if (isDue && !hasMore) {
       this.#sweptAt = performance.now();
       for (const queue of this.#worker.queues) this.trimmer.note(queue, 0);
     }
     const waitMs = await this.trimmer.trimDue(signal);
     return hasMore ? 0 : waitMs;
+  }
+
+  async #removeExpired(): Promise<number> {
+    const { stateBackend, isOwnStateStore } = this.#connection;
+    const removed = await this.#records.client.store.removeExpired(DELETE_LIMIT);
+    const outcomes = stateBackend && outcomesOf(stateBackend);
+    if (!outcomes) return removed;
+    const ownQueues = isOwnStateStore ? this.#worker.queues : [];
+    return (
+      removed + (await removeExpiredOutcomes(this.#records, outcomes, { limit: DELETE_LIMIT, ownQueues }))
+    );
   }
 }

@@ -3,14 +3,16 @@ import { type FeatureSettings, ID_PATTERN, isInMemory, type JobBody } from '../.
 import type { Keyring } from '../../encryption/index.js';
 import { LONGEST_STEPS_SECONDS } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { Records, type StateView, type Storage } from '../../state/index.js';
+import { originOf, Records, type StateView, type Storage } from '../../state/index.js';
 import {
   isFinished,
   type JobRecord,
   recordsOfLinks,
   stateIn,
+  STATUS_KIND,
   type StatusView,
   type TrackedJobState,
+  UNSETTLED_KIND,
 } from './job-record.js';
 import { dequeued, neverStored, remembered, rescheduled, stageOfStatus } from './job-status.js';
 
@@ -32,7 +34,7 @@ type StandIn = (id: string, last: JobRecord | null) => Promise<JobRecord | null>
 export class JobRecords extends Records<JobRecord> {
   /** A copy of each outcome whose delivery may not be settled yet. Retention leaves these alone. */
   readonly unsettled = new Records<JobRecord>(() => this.client, {
-    kind: 'job-unsettled',
+    kind: UNSETTLED_KIND,
     schema: SCHEMA,
     storage: () => ({ expires: keptFor(UNFINISHED_SECONDS) }),
   });
@@ -48,7 +50,7 @@ export class JobRecords extends Records<JobRecord> {
   constructor(connection: QueueConnection, standIn: StandIn) {
     // Job ids are unique everywhere, so connections that share a store share this kind. A moved job keeps its status.
     super(() => connection.state('A tracked job'), {
-      kind: 'job',
+      kind: STATUS_KIND,
       schema: SCHEMA,
       waitable: {
         subject: 'job',
@@ -87,6 +89,13 @@ export class JobRecords extends Records<JobRecord> {
 
   protected override findToWatch(id: string, last?: StatusView): Promise<StatusView> {
     return this.findEarly(id, last);
+  }
+
+  /** Gives a waiting lazy job its record, so that its status stays here when its message leaves. */
+  async keepApart(id: string): Promise<void> {
+    await this.update(id, (status, view) =>
+      originOf(view.record?.version)?.type === 'message' && stateIn(view) === 'waiting' ? status : undefined,
+    );
   }
 
   /** Call when a cancelled job has left its queue. Its retention starts now. */
@@ -153,6 +162,12 @@ export class JobRecords extends Records<JobRecord> {
   /** The group in which the jobs of a queue are listed. */
   groupOf(queue: string, state: TrackedJobState): string {
     return `${this.#connection}:${queue}:${state}`;
+  }
+
+  /** Returns the queue whose successes a group lists, or undefined for any other group. */
+  queueOfSuccesses(group: string): string | undefined {
+    const queue = group.split(':').at(-2);
+    return queue !== undefined && group === this.groupOf(queue, 'succeeded') ? queue : undefined;
   }
 
   #storageOf(record: JobRecord): Storage {

@@ -108,6 +108,7 @@ export class PushRecord {
       for (const queue of await backend.queues()) await backend.clear(queue);
       await backend.flushFailed();
       (backend.stateStore() as MemoryStateStore).clear();
+      backend.outcomes.clear();
     }
   }
 }

@@ -1,5 +1,5 @@
 -- Finds a job by its id, or by its unique key.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, outcomes
 -- ARGV: three values for parts/search.lua, then a unique key (or empty). With a key, the id is that of its holder.
 -- Result: a cursor, or 0 if the job is not found, or -1 if it is not found although it holds the key. Otherwise the
 -- state, the member, the time at which that state ends, the large body (or empty), and the token of a reservation.

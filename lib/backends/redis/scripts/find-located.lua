@@ -1,5 +1,5 @@
 -- Finds jobs by their locators or among the oldest, without a scan.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, outcomes
 -- ARGV: three empty values for parts/search.lua, then the ids.
 -- Result: for each id, the result of find-job.lua, or -1 if there is no such job, or 0 if that script must look for it.
 -- A large result leaves out the last ids.

@@ -1,5 +1,5 @@
 -- Removes one ready or delayed job.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes, outcomes
 -- ARGV: three values for parts/search.lua.
 -- Result: a cursor, or 0 if there is no such job. Otherwise 1, or 2 if the job may have held its group.
 -- @types-first

@@ -1,5 +1,5 @@
 -- Removes ready or delayed jobs by their locators or among the oldest, without a scan.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes, outcomes
 -- ARGV: three empty values for parts/search.lua, then the ids.
 -- Result: for each id, the result of remove-job.lua, or 0 if that script must look for the job.
 -- @types-first

@@ -1,5 +1,5 @@
 -- Gives a ready or delayed job a new delay, or promotes a delayed one.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, place, group-permits, group-turns
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, place, group-permits, group-turns, outcomes
 -- ARGV: three values for parts/search.lua, the delay in ms (empty to promote), then optionally a ref (or empty) and a new body.
 -- Result: a cursor, or 0 if there is no such job, or 1.
 -- @types-first

@@ -15,12 +15,13 @@ import { all, listsOf, type Values } from '../dialects/statement.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { changeJob } from '../groups/grouped-jobs.js';
 import { columnsOf } from '../job-row.js';
+import { markJobs } from '../mark-jobs.js';
 import { removeTogether } from '../remove-jobs.js';
 import { PostgresqlState, recordValues } from './postgresql-state.js';
 import { type Attempt, inLockOrder, type WriteColumns } from './state-dialect.js';
 
 /** A commit, with its checks among the writes. */
-export interface SqlCommit extends Pick<Commit, 'remove'> {
+export interface SqlCommit extends Pick<Commit, 'remove' | 'marks'> {
   readonly writes: readonly WriteColumns[];
   readonly store: readonly NewJob[];
   readonly ack: FencedSettlement | undefined;
@@ -57,7 +58,10 @@ export function applyChanges(
   reserve?: SharedReserve,
 ): Promise<Applied> {
   const { session, state } = attempt;
-  if (!(state instanceof PostgresqlState) || changes.some(({ isGrouped }) => isGrouped))
+  if (
+    !(state instanceof PostgresqlState) ||
+    changes.some(({ isGrouped, marks }) => isGrouped || marks?.length)
+  )
     return inTransaction(attempt, changes, reserve);
   const { writes, owners } = inLockOrder(changes.map((change) => change.writes));
   const ids = owners.map((owner) => changes[owner]?.ack?.receipt.seq ?? owner);
@@ -80,7 +84,7 @@ async function inNextStatement(
     requires: CLAIMABLE,
     fields: JSON.stringify({ attempts: 1, ...claim }).slice(1, -1),
     run: claim?.run ?? null,
-    keptMs: Math.ceil(claim?.claimMs ?? 0) + KEPT_AFTER_CLAIM_MS,
+    claimKeptMs: Math.ceil(claim?.claimMs ?? 0) + KEPT_AFTER_CLAIM_MS,
   });
   if (changes.length === 0)
     return { outcomes: [], rows: await queue.reserve(session, { records, ...request }) };
@@ -139,6 +143,13 @@ async function inTransaction(attempt: Attempt, changes: readonly SqlCommit[], re
     for (const [index, owner] of owners.entries())
       if (times[index] === null) failed.set(tried[owner], CONFLICT);
     const begun = [...left(), ...owners.flatMap((owner, index) => (times[index] ? tried[owner] : []))];
+    const marked = await markJobs(
+      session,
+      queue,
+      left().flatMap(({ marks = [] }) => marks),
+    );
+    for (const change of left())
+      if (change.marks?.some(({ id }) => !marked.has(id))) failed.set(change, CONFLICT);
     const acks = left().flatMap(({ ack }) => ack ?? []);
     const acked = acks.length === 0 ? [] : await queue.settle(session, acks);
     for (const [index, change] of left().entries()) if (acked[index] === false) failed.set(change, CONFLICT);

@@ -7,8 +7,9 @@ local function note_end(job, is_kept_as_failed)
   redis.pcall('HSET', LOCATORS, note_field(job[10]), job[10] .. '|' .. (is_kept_as_failed and 'failed' or clock[1]))
 end
 
--- The id can be stored again, and its locator can be missing. So a note holds only for a while, or until a retry.
+-- An outcome needs no note. The id can be stored again, and its locator can be missing. So a note holds only for a while, or until a retry.
 local function has_ended(id)
+  if redis.pcall('HEXISTS', OUTCOMES, id) == 1 then return true end
   local note = redis.pcall('HGET', LOCATORS, note_field(id))
   if type(note) ~= 'string' or string.sub(note, 1, #id + 1) ~= id .. '|' then return false end
   local at = tonumber(string.sub(note, #id + 2))

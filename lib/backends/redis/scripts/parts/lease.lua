@@ -1,7 +1,7 @@
 -- Recovers and leases the jobs without a group. A member is written to its new key before it is removed from the old one.
--- ARGV[2] is the default lease in ms, and ARGV[3] is the token of this reserve.
+-- ARGV[2] is the default lease in ms, and ARGV[3] is the token of this reserve. keep-outcomes.lua sets ARGV.claim.
 local MOST_DUE = 100
-local token = ARGV[3]
+local token, claim = ARGV[3], ARGV.claim or '0'
 
 -- A job whose token is gone, as after `leased` was deleted, would never be redelivered. It gets a new lease.
 local function lease_strays(running, leased)
@@ -17,6 +17,9 @@ end
 local function read_reclaimed(member)
   local job = read(member)
   if not job then return nil end
+  -- The id and the serial are those of `mayBeLazy()` and FIRST_DELIVERY_SERIAL.
+  local lost = string.sub(job[10], 13, 13) == 'f' and (tonumber(job[2]) or 3) <= 2 and claim_in_lease(job[10])
+  if lost then redis.pcall('HSET', LOCATORS, lost_claim_field(job[10]), lost) end
   raise(job, 2)
   raise(job, 3)
   return job
@@ -95,7 +98,7 @@ local function lease_plain(limit, has_ranks, answer)
       if id and holds == '' then delivery = '\f' .. id .. '\f' .. delivery end
       leases[2 * i - 1], leases[2 * i] = end_of(own), delivery
       deliveries[2 * i - 1], deliveries[2 * i] = delivery, led
-      if id then locators[#locators + 1], locators[#locators + 2] = id, 'leased 0 ' .. delivery end
+      if id then locators[#locators + 1], locators[#locators + 2] = id, 'leased ' .. claim .. ' ' .. delivery end
       answer[n + 1], answer[n + 2], answer[n + 3] = delivery, led, body
       n = n + 3
     end

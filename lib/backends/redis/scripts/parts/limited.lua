@@ -137,7 +137,7 @@ local function lease_grouped(candidates)
       leases[2 * n - 1], leases[2 * n] = end_of(own), delivery
       deliveries[2 * n - 1], deliveries[2 * n] = delivery, entry_of(group, per_group.ordered and STARTED or rank, place, led)
       permits[2 * n - 1], permits[2 * n] = '0', delivery
-      if id then locators[#locators + 1], locators[#locators + 2] = id, 'group-leased 0 ' .. delivery end
+      if id then locators[#locators + 1], locators[#locators + 2] = id, 'group-leased ' .. claim .. ' ' .. delivery end
       leased[3 * i - 2], leased[3 * i - 1], leased[3 * i] = delivery, led, body
     end
     candidate.leased, candidate.read = leased, 0

@@ -37,10 +37,15 @@ local function has_locator(job)
   return job[9] ~= '' or is_tracked(job[1], job[13], job.body)
 end
 
+-- The field of `locators` that keeps the claim of a lazy job after its first lease has expired.
+local function lost_claim_field(id)
+  return '!' .. id
+end
+
 -- Frees the job's unique key, unless another job holds it by now, and deletes its locator and its large body.
 local function free(job, keep_body)
   if has_locator(job) then
-    redis.pcall('HDEL', LOCATORS, job[10])
+    redis.pcall('HDEL', LOCATORS, job[10], lost_claim_field(job[10]))
     has_freed_locator = true
   end
   if job[9] ~= '' and redis.call('HGET', UNIQUE, job[9]) == job[10] then redis.call('HDEL', UNIQUE, job[9]) end

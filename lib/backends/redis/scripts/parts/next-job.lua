@@ -1,7 +1,7 @@
 -- The shortcut of reserve.lua. It has the same effects as the whole script, with fewer commands and functions. It applies if
 -- the next jobs are new, have default options and wait in one key, and nothing is due, paused or limited. Its reads check
 -- the type of every key that it writes to.
--- The named fields of ARGV come from state/ack.lua, whose jobs are likely to wait in `prioritized`.
+-- The named fields of ARGV come from state/ack.lua or keep-outcomes.lua, whose jobs are likely to wait in `prioritized`.
 local function take_shortcut()
   local call, limit, is_sorted = redis.call, tonumber(ARGV[1]), ARGV.clock ~= nil
   if limit == 0 or #ARGV > 4 and string.find(table.concat(ARGV, '', 5), '\f', 1, true) then return end
@@ -33,7 +33,7 @@ local function take_shortcut()
       local delivery = string.format('%s%06d', token, micros + i)
       if head ~= 'q1|1|' and (string.sub(member, -9) == '"track"]}' or string.find(member, '"track"', 1, true)) then
         delivery = '\f' .. id .. '\f' .. delivery
-        locators[#locators + 1], locators[#locators + 2] = id, 'leased 0 ' .. delivery
+        locators[#locators + 1], locators[#locators + 2] = id, 'leased ' .. (ARGV.claim or '0') .. ' ' .. delivery
       end
       member = head .. '1' .. string.sub(member, 7)
       ends[2 * i - 1], ends[2 * i], deliveries[2 * i - 1], deliveries[2 * i] = lease_end, delivery, delivery, member

@@ -1,5 +1,6 @@
 -- Finds a job by its locator, or else by one page of a scan. ARGV[1] is the id, ARGV[2] is how many values of each key to
 -- scan (or empty for all), and ARGV[3] is the cursor (or empty).
+-- @include located
 local PAGE_SIZE = 1000
 
 -- In the order in which a job moves, so that a job that becomes ready or reserved between two pages is not missed.
@@ -7,20 +8,6 @@ local SCANNED = { 'delayed', 'prioritized', 'pending', 'leased', 'group-delayed'
 
 local place, offset, began = string.match(ARGV[3], '^(%d+) (%d+) (%S+)$')
 place, offset, began = tonumber(place) or 1, tonumber(offset) or 0, tonumber(began) or now
-
-local function job_at(name, value, id)
-  local member = member_in(KEY[name], value)
-  local job = member and string.find(member, id, 1, true) and read(member)
-  if job and job[10] == id then return { name = name, value = value, member = member, job = job } end
-end
-
--- Returns the job unless its locator is missing or stale, and whether there is a locator.
-local function by_locator(id)
-  local locator = redis.pcall('HGET', LOCATORS, id)
-  if type(locator) ~= 'string' then return nil, false end
-  local name, value = follow(locator)
-  return name and job_at(name, value, id), true
-end
 
 -- The offset counts from the end at which jobs join, so it stays valid while workers take jobs from the other end.
 -- It stops at the first value for which `visit` returns a job.

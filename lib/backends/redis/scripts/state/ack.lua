@@ -59,7 +59,7 @@ if rejection then return rejection end
 if base then pcall(close_queue) end
 if at > #ARGV then return result end
 
-local arguments = { '', '', '', '', clock = clock, has_written = when_full ~= nil }
+local arguments = { '', '', '', '', clock = clock, claim = ARGV.claim, has_written = when_full ~= nil }
 for i = at + 4, #ARGV do arguments[i - at - 3] = ARGV[i] end
 local is_reserved, reserved = pcall(reserve, { unpack(KEYS, 5) }, arguments)
 if not is_reserved then return result end

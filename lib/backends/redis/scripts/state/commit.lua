@@ -1,25 +1,22 @@
--- Applies commits that store or remove jobs of one queue, or only write records. It cannot run on a cluster.
+-- Applies commits that store, remove or mark jobs of one queue, or only write records. It cannot run on a cluster.
 -- KEYS: records
 -- There is one such key for each shard, and then `pending` of the queue, if there is one. Other keys are derived.
 -- ARGV: a notification (a channel, a space and the queue, or empty), and then the commits (see parts/commits.lua). Each has
 --   1 if it adds a job or a record, which a full server rejects, and otherwise 0
---   'push' or 'merged', and the fields 1 to 9 that its jobs share. Or 'store', and the id of a job to remove (or empty).
+--   'push', and the fields 1 to 9 that its jobs share. Or 'store', and the id of a job to remove (or empty). Or 'mark', and the
+--   argument of parts/mark-job.lua.
 --   the numbers of arguments that its new records and its other writes take
 --   its new records (see parts/new-records.lua), and its other writes (see parts/commits.lua)
 --   for each job, the id and the body, or the 8 values of ../parts/store-job.lua after 'store'
--- 'merged' stands for separate pushes, each of one job and one record with its id as the name. A conflict leaves out only that push.
+-- 'merged' is like 'push', for separate pushes that each have one job and one record with its id as the name. A conflict leaves
+-- out only that push.
 -- Result: the time, and an outcome for each commit: 1 if applied (2 if it may have freed a group), 0 for a conflict, the ids
 -- of duplicates or of the pushes that were left out, -1 if a removal needs a scan, or an error. An error of the whole request
 -- comes instead of the result.
 -- @include ../../parts/packed, ../../parts/now, ../../parts/formats, record, put
 local base, queue = sub(KEYS[5] or '', 1, -#'pending' - 1), nil
 
--- Notifications are optional, so a forbidden PUBLISH is not an error.
-local function notify_workers()
-  if ARGV[1] ~= '' then redis.pcall('PUBLISH', match(ARGV[1], '(%S+) (.*)')) end
-end
-
--- @include push-one, commits, new-records
+-- @include commits, new-records
 local JOBS_PER_COMMAND = 250
 
 -- Stores tracked jobs that have no delay, priority, key, group or large body, apart from those whose ids are in `taken`.
@@ -44,8 +41,8 @@ local function push(shared_fields, first, last, taken)
 end
 
 local function open_queue()
-  -- @include any-job, ../../parts/store-job, replace-job
-  return { replace = replace_job, tidy = tidy }
+  -- @include any-job, ../../parts/store-job, replace-job, mark-job
+  return { store = replace_job, mark = mark_job, tidy = tidy }
 end
 
 local function commit(at, last)
@@ -58,8 +55,9 @@ local function commit(at, last)
   if when_full and is_new then return when_full end
 
   -- The jobs come first. If the script stops midway, no record may describe a job that was not stored.
-  if action == 'store' then queue = queue or open_queue() end
-  local outcome = (action == 'store' and queue.replace or push)(target, jobs, last, taken)
+  local is_push = action == 'push' or action == 'merged'
+  if not is_push then queue = queue or open_queue() end
+  local outcome = (is_push and push or queue[action])(target, jobs, last, taken)
   if outcome == 1 or outcome == 2 then
     create_records(lists, writes - 1)
     apply_writes(writes, jobs - 1)
@@ -71,5 +69,6 @@ local rejection = run_commits(commit, 2, #ARGV)
 if rejection then return rejection end
 -- Leftover locators are harmless.
 if queue then pcall(queue.tidy) end
-notify_workers()
+-- Notifications are optional, so a forbidden PUBLISH is not an error.
+if ARGV[1] ~= '' then redis.pcall('PUBLISH', match(ARGV[1], '(%S+) (.*)')) end
 return result

@@ -70,6 +70,7 @@ update kinetis_queue_jobs
 set
   state = 2,
   token = :token,
+  @include claimLease,
   serial = kinetis_next_serial(),
   due_at = kinetis_now() + cast(
     round(
@@ -86,8 +87,13 @@ returning
   seq, queue, id, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body;
 
 -- name: remove
--- Deletes a job, if its lease still holds.
-delete from kinetis_queue_jobs where seq = :seq and token = :token;
+-- Deletes a job, if its lease still holds. An ack with an outcome applies only while the lease has its claim.
+delete from kinetis_queue_jobs where seq = :seq and token = :token /*if keeping: and claim is not null */;
+
+-- name: keep
+-- Appends an outcome.
+insert or ignore into kinetis_queue_outcomes (finished_at, expires_at, id, queue, value)
+values (:finishedAt, kinetis_now() + :keptMs, :id, :queue, :value);
 
 -- name: return
 -- Requeues a job, if its lease still holds. It keeps its place in the order.

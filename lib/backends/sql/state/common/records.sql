@@ -25,6 +25,16 @@ where
 order by list_position desc, name desc
 limit :limit;
 
+-- name: listPlaces
+-- Like `list`, for the places alone. It includes those of expired records.
+select list_position, name
+from kinetis_queue_state_records /*if mysql: force index (kinetis_queue_state_records_list) */
+where
+  kind = :kind and list_group = :group
+  /*if postgresql: and list_group between :group and :group and kind between :kind and :kind */
+order by list_position /*if reversed: desc */, name /*if reversed: desc */
+limit :limit;
+
 -- name: listGroups
 -- Returns the records of several groups, those of each group in order.
 select list_group, name, version, value, updated_at, kinetis_now() as now
