@@ -1,5 +1,5 @@
 // Creates a database for each measurement, on KINETIS_TEST_MARIADB_URL or the local MariaDB server.
-import { createConnection } from 'mariadb';
+import { createConnection } from 'mysql2/promise';
 import { createTables } from './tables.mjs';
 
 const url = process.env.KINETIS_TEST_MARIADB_URL ?? 'mariadb://root@127.0.0.1:3306';
@@ -10,7 +10,8 @@ export async function openTestbed() {
   const { hostname: host, port, username: user, password } = new URL(url);
   const server = { host, port: Number(port || 3306), user, password };
   const admin = await createConnection(server);
-  const [{ version, flush }] = await admin.query(
+  const query = async (text) => (await admin.query(text))[0];
+  const [{ version, flush }] = await query(
     'select version() version, @@innodb_flush_log_at_trx_commit flush',
   );
   let database = null;
@@ -32,7 +33,7 @@ export async function openTestbed() {
     },
     // The server would do this by itself, some time after the table was filled.
     maintain: () => admin.query('analyze table kinetis_queue_jobs'),
-    query: (text) => admin.query(text),
+    query,
     async close() {
       await drop();
       await admin.end();

@@ -1,9 +1,9 @@
-// A minimal queue on the MariaDB client. It reserves as many rows as the concurrency, and deletes them in one statement.
+// A minimal queue on mysql2. It reserves as many rows as the concurrency, and deletes them in one statement.
 import { setTimeout as pause } from 'node:timers/promises';
-import { createPool } from 'mariadb';
+import { createPool } from 'mysql2/promise';
 
 export async function open({ server }) {
-  const pool = createPool({ ...server, connectionLimit: 5, bulk: true, insertIdAsNumber: true });
+  const pool = createPool({ ...server, connectionLimit: 5 });
   await pool.query(
     'create table if not exists jobs (id bigint auto_increment primary key, payload longtext, reserved tinyint not null default 0, key ready (reserved, id))',
   );
@@ -11,14 +11,14 @@ export async function open({ server }) {
   const closing = new AbortController();
   return {
     push: (payload) => pool.query('insert into jobs (payload) values (?)', row(payload)),
-    pushMany: (payloads) => pool.batch('insert into jobs (payload) values (?)', payloads.map(row)),
+    pushMany: (payloads) => pool.query('insert into jobs (payload) values ?', [payloads.map(row)]),
     async work(concurrency, onJob) {
       const connection = await pool.getConnection();
       await connection.query('set session transaction isolation level read committed');
       const loop = async () => {
         while (!closing.signal.aborted) {
           await connection.beginTransaction();
-          const rows = await connection.query(
+          const [rows] = await connection.query(
             'select id, payload from jobs where reserved = 0 order by id limit ? for update skip locked',
             [concurrency],
           );
