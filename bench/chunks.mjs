@@ -1,11 +1,10 @@
 // Drains PostgreSQL with a handler that makes one short call for any number of jobs, compared with pg-boss.
 import { figureOf, numberText, ratioOf, spreadText } from './compare/figures.mjs';
-import { comparisons } from './compare/libraries.mjs';
+import { CHUNK, comparisons } from './compare/libraries.mjs';
 import { LibraryProcess } from './compare/process.mjs';
 import { openTestbed } from './compare/testbeds/postgres.mjs';
 import { readCommandLine } from './support/command-line.mjs';
 
-const CHUNK = { size: 100, callMs: 2 };
 const BACKLOG = 50_000;
 const ROUNDS = 3;
 

@@ -1,5 +1,5 @@
 // Compares this package with other libraries on the same server: npm run bench -- <backend | all>
-import { saveResult, writeDocs } from './compare/docs/save.mjs';
+import { saveComparison, writeDocs } from './compare/docs/save.mjs';
 import { readFlags } from './compare/flags.mjs';
 import { LibraryProcess } from './compare/process.mjs';
 import { reportOf, targetsReportOf } from './compare/report.mjs';
@@ -17,7 +17,7 @@ for (const backend of flags.backends) {
     results.push(result);
     if (result.failures.length > 0) process.exitCode = 1;
     console.log(reportOf(result));
-    if (flags.writeDocs) await saveResult(backend, result);
+    if (flags.writeDocs) await saveComparison(result, flags);
   } catch (error) {
     if (LibraryProcess.isStopped) process.exit(130);
     console.error(`The comparison on ${backend} failed: ${error.stack}`);

@@ -1,7 +1,10 @@
 // The process of one library. It runs the parent's commands on the driver that was opened last.
+import { importPackagesFrom } from './baseline.mjs';
 import { measurements } from './measurements.mjs';
 
-const { open, commands = measurements } = await import(process.argv[2]);
+const [driver, checkout] = process.argv.slice(2);
+if (checkout !== undefined) importPackagesFrom(checkout);
+const { open, commands = measurements } = await import(driver);
 let library;
 
 async function run(command, args) {

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { comparisons } from './libraries.mjs';
+import { comparisons, KEPT_BACKENDS, KEPT_COLUMNS, candidatesOn } from './libraries.mjs';
 import { PAYLOAD_BYTES } from './payload.mjs';
 import { arePeersInstalled, INSTALL_PEERS } from './peers.mjs';
 import { scenarios } from './scenarios.mjs';
@@ -11,8 +11,11 @@ import { scenarios } from './scenarios.mjs';
 const START_MS = 250;
 /** The default, and the least for the performance page. */
 const FULL = { rounds: 5, seconds: 2 };
+/** The same for --kept. */
+const SHORT = { rounds: 3, seconds: 1 };
 const names = Object.keys(comparisons);
 const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
+  --kept          Measures only kept jobs and what they are divided by, by default in ${SHORT.rounds} rounds of ${SHORT.seconds} second.
   --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
                   ${Object.keys(scenarios).join(', ')}
   --libraries=<a,b>  Measures only these setups and peers, such as tracked,pg-boss.
@@ -23,11 +26,12 @@ const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --remake-docs   Updates the same pages from the saved results, without measuring.`;
 
 const options = {
+  kept: { type: 'boolean' },
   only: { type: 'string' },
   libraries: { type: 'string' },
   baseline: { type: 'string' },
-  rounds: { type: 'string', default: String(FULL.rounds) },
-  seconds: { type: 'string', default: String(FULL.seconds) },
+  rounds: { type: 'string' },
+  seconds: { type: 'string' },
   'write-docs': { type: 'boolean' },
   'remake-docs': { type: 'boolean' },
   help: { type: 'boolean' },
@@ -51,47 +55,52 @@ function scenariosOf(part) {
   return found.length > 0 ? found : refuse(`Expected --only to name measurements, but got "${part}".`);
 }
 
-function librariesOf(list, backends) {
+function librariesOf(list, backends, isKeptOnly) {
   const named = list?.split(',');
-  const known = backends.flatMap((backend) => comparisons[backend].libraries.map(({ name }) => name));
+  const known = [
+    ...new Set(backends.flatMap((backend) => candidatesOn(backend, isKeptOnly).map(({ name }) => name))),
+  ];
   const unknown = named?.find((name) => !known.includes(name));
   if (unknown !== undefined) refuse(`Expected libraries among ${known.join(', ')}, but got "${unknown}".`);
   return named;
 }
 
-function checkIsWhole({ only, libraries, baseline, rounds, seconds }) {
+function checkIsWhole({ only, libraries, baseline, rounds, seconds }, least) {
   if ((only ?? libraries ?? baseline) !== undefined)
     refuse(
       'The page shows whole comparisons, so --write-docs cannot be used with --only, --libraries or --baseline.',
     );
-  if (rounds < FULL.rounds || seconds < FULL.seconds)
-    refuse(`--write-docs needs at least ${FULL.rounds} rounds of ${FULL.seconds} seconds.`);
+  if (rounds < least.rounds || seconds < least.seconds)
+    refuse(`--write-docs needs at least --rounds=${least.rounds} and --seconds=${least.seconds}.`);
 }
 
 export function readFlags() {
-  const { values: flags, positionals } = parsed();
+  const { values, positionals } = parsed();
+  const [offered, defaults] = values.kept ? [KEPT_BACKENDS, SHORT] : [names, FULL];
+  const flags = { ...defaults, ...values };
   if (flags.help) {
     console.log(USAGE);
     process.exit(0);
   }
   if (flags['remake-docs']) return { backends: [], writeDocs: true };
-  const backends = positionals.includes('all') ? names : positionals;
-  if (backends.length === 0 || backends.some((name) => !names.includes(name)))
-    refuse(`Expected backends among ${names.join(', ')}, but got "${backends.join(' ')}".`);
+  const backends = positionals.includes('all') ? offered : positionals;
+  if (backends.length === 0 || backends.some((name) => !offered.includes(name)))
+    refuse(`Expected backends among ${offered.join(', ')}, but got "${backends.join(' ')}".`);
   for (const name of ['rounds', 'seconds']) {
     if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
-  if (flags['write-docs']) checkIsWhole(flags);
+  if (flags['write-docs']) checkIsWhole(flags, defaults);
   if (flags.baseline !== undefined && !existsSync(join(flags.baseline, 'dist/lib/index.js')))
     refuse(`The library in ${flags.baseline} is not built. Run \`npm ci && npm run build:lib\` there.`);
   if (!arePeersInstalled()) refuse(INSTALL_PEERS);
   return {
     backends,
-    named: librariesOf(flags.libraries, backends),
+    named: librariesOf(flags.libraries, backends, flags.kept),
+    isKeptOnly: flags.kept,
     baseline: flags.baseline,
     only:
       flags.only?.split(',').flatMap(scenariosOf) ??
-      Object.keys(scenarios).filter((name) => !scenarios[name].isOptional),
+      (flags.kept ? KEPT_COLUMNS : Object.keys(scenarios).filter((name) => !scenarios[name].isOptional)),
     rounds: Number(flags.rounds),
     effort: { warmMs: START_MS, ms: flags.seconds * 1_000, bytes: PAYLOAD_BYTES },
     writeDocs: flags['write-docs'],

@@ -1,5 +1,5 @@
 // The measurements that a library's process can take. A driver is { push(payload), pushMany(payloads), work(concurrency,
-// onJob), close() }, where the job handler calls onJob with the payload and awaits its result.
+// onJob), close() }, where the job handler calls onJob with the payload and awaits its result. For `keepAll`, it also has countKept().
 import { setTimeout as pause } from 'node:timers/promises';
 import { monotonicMs } from './monotonic-ms.mjs';
 import { payloadOf } from './payload.mjs';
@@ -8,6 +8,7 @@ const BULK = 1_000;
 const PART = 5_000;
 const PARENT = -1;
 const TURN_MS = 150;
+const LAST_ACK_MS = 10_000;
 const now = () => performance.now();
 const payloads = (from, count) => Array.from({ length: count }, (_, index) => payloadOf(from + index));
 
@@ -143,6 +144,24 @@ export const measurements = {
       return sum('jobs') / sum('ms');
     };
     return rateOf('several') / rateOf('one');
+  },
+
+  /** Works until the library reports `count` kept jobs. */
+  async keepAll(library, { count }) {
+    let left = count;
+    const { promise: allStarted, resolve } = Promise.withResolvers();
+    await library.work(100, () => {
+      left -= 1;
+      if (left === 0) resolve();
+    });
+    await allStarted;
+    const until = now() + LAST_ACK_MS;
+    for (;;) {
+      const kept = await library.countKept();
+      if (kept === count) return null;
+      if (now() > until) throw new Error(`Expected ${count} kept jobs, but got ${kept}.`);
+      await pause(50);
+    }
   },
 
   /** Works, and notifies the parent when each job starts. */

@@ -4,6 +4,9 @@
 export const PAYLOAD_BYTES = 200;
 const FRAME = 120;
 
+/** Whether the job of a payload gets a unique key, if one of `keyEvery` jobs does. */
+export const hasKey = ({ invoice }, keyEvery) => keyEvery !== undefined && invoice % keyEvery === 0;
+
 export function payloadOf(n) {
   return {
     invoice: n,

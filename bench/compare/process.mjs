@@ -31,9 +31,9 @@ export class LibraryProcess {
   /** Starts a process, and opens the library in it if `where` is given. */
   static async start(library, where) {
     if (LibraryProcess.isStopped) throw new Error('The run is being stopped.');
-    const { name, driver } = library;
+    const { name, driver, checkout } = library;
     const started = new LibraryProcess();
-    const child = fork(script, [driver], {
+    const child = fork(script, checkout === undefined ? [driver] : [driver, checkout], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     started.#child = child;

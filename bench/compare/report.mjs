@@ -1,6 +1,6 @@
 // Formats results for the terminal.
 import { figureIn, numberText, ratioIn, spreadText } from './figures.mjs';
-import { onBaseline } from './libraries.mjs';
+import { comparisons, KEPT_COLUMNS, onBaseline } from './libraries.mjs';
 import { checkTargets } from './targets.mjs';
 
 /** Aligns rows in columns. The first `left` columns are aligned to the left. */
@@ -21,6 +21,18 @@ function selfRatiosOf(result) {
   return rows.length === 0 ? [] : ['', columns(rows)];
 }
 
+/** The ratio of each setup with kept jobs to its reference, whether or not it has a target. */
+function keptRatiosOf(result) {
+  const libraries = comparisons[result.backend].libraries.filter(({ reference }) => reference !== undefined);
+  const rows = libraries.flatMap(({ name, reference }) =>
+    KEPT_COLUMNS.flatMap((column) => {
+      const ratio = ratioIn(result, column, name, reference);
+      return ratio === null ? [] : [[`${column}: ${name} ÷ ${reference}`, spreadText(ratio)]];
+    }),
+  );
+  return rows.length === 0 ? [] : ['', columns(rows)];
+}
+
 export function reportOf(result) {
   const names = Object.keys(result.figures);
   const libraries = [...new Set(Object.values(result.figures).flatMap(Object.keys))];
@@ -31,6 +43,7 @@ export function reportOf(result) {
   return [
     `\n${result.server}; Node ${result.node}; ${result.machine}; ${result.seconds} s`,
     columns([['', ...names.map((name) => name.replace('enqueue.', ''))], ...rows]),
+    ...keptRatiosOf(result),
     ...selfRatiosOf(result),
     ...result.failures.map(({ library, measurement }) => `FAILED: ${library} in ${measurement}`),
   ].join('\n');

@@ -122,10 +122,10 @@ export const environmentOf = (libraries) => ({
   versions: versionsOf(libraries),
 });
 
-export async function runBackend(backend, { named, baseline, only, rounds, effort }) {
+export async function runBackend(backend, { only, rounds, effort, ...choice }) {
   const began = performance.now();
   const seconds = () => Math.round((performance.now() - began) / 1_000);
-  const libraries = librariesOn(backend, named, baseline);
+  const libraries = librariesOn(backend, choice);
   const testbed = await openTestbed(backend);
   const run = new Run(backend, testbed, effort);
   try {

@@ -9,6 +9,7 @@ import { withProxy } from './proxy.mjs';
 const SMALLEST_BACKLOG = 2_000;
 const FEWEST_SAMPLES = 10;
 const PRODUCERS = 8;
+const KEPT_JOBS = 20_000;
 
 /** A backlog is this many times what the last rate needs. A library gets much faster after its warm-up. */
 const RESERVE = { afterWarmUp: 2, afterRound: 1.25 };
@@ -159,6 +160,23 @@ async function requestsPerJob(run, library) {
   });
 }
 
+/** How much the whole store grows for each job that has succeeded. It is compacted, so that dead rows do not count. */
+async function keptBytes(run, library) {
+  const where = await run.testbed.fresh(library);
+  const storedBytes = async () => {
+    await run.closeAll();
+    await run.testbed.compact?.();
+    return run.testbed.storedBytes();
+  };
+  // A peer creates its tables when it opens.
+  await run.open('pusher', library, where);
+  const before = await storedBytes();
+  const count = await fill(run, library, where, KEPT_JOBS);
+  const worker = await run.open('worker', library, where);
+  await worker.ask('keepAll', { count });
+  return { keptBytes: ((await storedBytes()) - before) / count };
+}
+
 export const scenarios = {
   'drain.c1': drainScenario('drain.c1', { concurrency: 1 }),
   'drain.c10': drainScenario('drain.c10', { concurrency: 10 }, ({ rssMb }) => ({ rssMb })),
@@ -182,6 +200,7 @@ export const scenarios = {
   latency: latencyScenario('latency', pickupMs),
   result: latencyScenario('result', (_, pusher) => pusher.ask('result')),
   // Counts do not depend on the load, so one round is enough.
+  keptBytes: { take: keptBytes, once: true },
   requestsPerJob: { take: requestsPerJob, needsNetwork: true, once: true, isOptional: true },
   idle: { takeAll: idle, needsNetwork: true, once: true },
 };

@@ -1,4 +1,5 @@
-// The performance targets of each backend. They are ratios within one run, apart from the count of requests.
+// The performance targets of each backend. They are ratios within one run, apart from the count of requests and the
+// wait for a result that is polled.
 import { figureIn, ratioIn, ratioOf } from './figures.mjs';
 
 const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
@@ -33,6 +34,13 @@ const pushesNear = (peer) =>
   ratios(['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'], 'ours', peer, atLeast(0.8));
 const trackedOver = (peer, bounds) =>
   Object.entries(bounds).flatMap(([name, bound]) => ratios([name], 'tracked', peer, atLeast(bound)));
+const halfTheBytesOf = (peer) => ratios(['keptBytes'], 'tutorial', peer, atMost(0.5));
+const trackedNearUntracked = ratios(DRAINS, 'tracked', 'ours', atLeast(0.7));
+const resultWithin = (ms) => ({
+  what: 'result: tracked, in ms',
+  figureOf: (result) => figureIn(result, 'result', 'tracked'),
+  ...atMost(ms),
+});
 
 const BUSY = ['drain.c10', 'drain.c100'];
 const SINGLE_AND_BULK = ['enqueue.one', 'enqueue.bulk'];
@@ -53,13 +61,14 @@ const targets = {
     ...ratios(['drain.c1'], 'ours', 'bee-queue', atLeast(1)),
     ...ratios(['drain.c10'], 'ours', 'bullmq', atLeast(2)),
     ...trackedOver('bullmq-keeping-jobs', {
-      'drain.c1': 0.85,
-      'drain.c10': 1.1,
-      'drain.c100': 1.5,
-      'enqueue.one': 0.8,
-      'enqueue.inFlight100': 1.3,
-      'enqueue.bulk': 1,
+      'drain.c1': 1,
+      'drain.c10': 1.7,
+      'drain.c100': 3,
+      'enqueue.one': 1,
+      'enqueue.inFlight100': 1.7,
+      'enqueue.bulk': 2.5,
     }),
+    ...halfTheBytesOf('bullmq-keeping-jobs'),
     ...ratios(BUSY, 'classes-keeping-jobs', 'bullmq-keeping-jobs', atLeast(1.2)),
     ...Object.entries({
       classes: 'ours',
@@ -73,15 +82,24 @@ const targets = {
     hundredQueues,
     ...ratios(['drain.c10'], 'prefetch', 'graphile-local-queue', atLeast(1.2)),
     ...['graphile-worker', 'pg-boss', 'bullmq-postgres'].flatMap(aheadOf),
-    ...trackedOver('pg-boss', { 'drain.c10': 1.3, 'drain.c100': 1, 'enqueue.one': 1, 'enqueue.bulk': 1.2 }),
+    ...trackedOver('pg-boss', {
+      'drain.c1': 1.3,
+      'drain.c10': 1.7,
+      'drain.c100': 1.4,
+      'enqueue.one': 1,
+      'enqueue.bulk': 1.5,
+    }),
+    ...halfTheBytesOf('pg-boss'),
     resultOverPickup,
   ],
   mariadb: [
     hundredQueues,
     ...ratios(['enqueue.bulk'], 'ours', 'bare', atLeast(0.4)),
     ...ratios(BUSY, 'ours', 'bare', atLeast(0.6)),
+    ...trackedNearUntracked,
+    resultWithin(88),
   ],
-  sqlite: pushesNear('plainjob'),
+  sqlite: [...pushesNear('plainjob'), ...trackedNearUntracked, resultWithin(25)],
   memory: ratios(['cpuMicrosPerJob'], 'request-scoped', 'ours', atMost(4)),
 };
 

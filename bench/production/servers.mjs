@@ -6,7 +6,6 @@ const TICK_MS = 10;
 const CONNECTIONS_PER_WORKER = 12;
 
 const WAL = `select pg_current_wal_insert_lsn() - '0/0' as bytes`;
-const TABLES = `select sum(pg_total_relation_size(relid)) as bytes from pg_stat_user_tables`;
 const STATEMENTS = `select query as text, calls::int, total_plan_time + total_exec_time as ms from pg_stat_statements`;
 
 /** The CPU time of a Linux process, and of its children that have ended. */
@@ -38,7 +37,6 @@ const postgres = {
     const cpuMs = children.reduce((sum, child) => sum + cpuMsOf(child.pid), 0) + cpuMsOf(pid);
     return { cpuMs, walBytes: Number((await admin.query(WAL)).rows[0].bytes) };
   },
-  storedBytes: async ({ query }) => Number((await query(TABLES))[0].bytes),
   resetStatements: ({ admin }) =>
     admin.query('create extension if not exists pg_stat_statements; select pg_stat_statements_reset()'),
   statements: async ({ admin }) => (await admin.query(STATEMENTS)).rows,
@@ -52,7 +50,6 @@ const redis = {
     const info = await admin.info('cpu');
     return { cpuMs: 1_000 * (numberIn(info, 'used_cpu_user') + numberIn(info, 'used_cpu_sys')) };
   },
-  storedBytes: async ({ admin }) => numberIn(await admin.info('memory'), 'used_memory_dataset'),
   resetStatements: ({ admin }) => admin.config('RESETSTAT'),
   async statements({ admin }) {
     const lines = (await admin.info('commandstats')).matchAll(/cmdstat_(\S+):calls=(\d+),usec=(\d+)/g);

@@ -79,7 +79,7 @@ export class Store {
     });
     await this.testbed.maintain?.();
     await this.server.checkpoint?.(this.testbed);
-    this.#bytesPerStoredJob = (await this.server.storedBytes(this.testbed)) / jobs;
+    this.#bytesPerStoredJob = (await this.testbed.storedBytes()) / jobs;
   }
 
   /** Starts a new fleet, and returns its figures by name. */

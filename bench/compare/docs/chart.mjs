@@ -32,7 +32,10 @@ function short(value) {
 function seriesOf(result, keeps) {
   const colours = structuredClone(COLOURS);
   return comparisons[result.backend].libraries
-    .filter(({ name, title }) => title !== undefined && figureIn(result, 'drain.c100', name) !== null)
+    .filter(
+      ({ name, title, isVariant }) =>
+        title !== undefined && !isVariant && figureIn(result, 'drain.c100', name) !== null,
+    )
     .filter(
       ({ name, against, keepsJobs = false }) => keepsJobs === keeps && ![name, against].includes('prefetch'),
     )
@@ -91,10 +94,11 @@ function panel({ result, keeps }, index) {
   ];
 }
 
-export function chartOf(results) {
-  const drained = results
-    .filter(({ backend }) => HEADLINE_BACKENDS.includes(backend))
-    .flatMap((result) => [false, true].map((keeps) => ({ result, keeps })));
+export function chartOf({ whole, kept }) {
+  const drained = HEADLINE_BACKENDS.flatMap((backend) => [
+    { result: whole.find((result) => result.backend === backend), keeps: false },
+    { result: kept.find((result) => result.backend === backend), keeps: true },
+  ]).filter(({ result }) => result !== undefined);
   const width = 2 * MARGIN + COLUMNS * PANEL.width;
   const height = TITLE + Math.ceil(drained.length / COLUMNS) * PANEL.height + MARGIN / 2;
   return [

@@ -1,6 +1,7 @@
 // The parts of the docs that are computed from saved results. Each replaces the text after `<!-- measured: name -->`.
+// `whole` has the last whole run of each backend, and `kept` its last run that measured kept jobs. No ratio uses both.
 import { figureIn, figureOf, numberText, quantile, ratioIn, spreadText } from '../figures.mjs';
-import { comparisons, control, HEADLINE_BACKENDS } from '../libraries.mjs';
+import { comparisons, control, HEADLINE_BACKENDS, KEPT_COLUMNS } from '../libraries.mjs';
 
 /** The timed columns of the main table. */
 const TIMED = {
@@ -14,9 +15,8 @@ const TIMED = {
   latency: 'Latency',
   result: 'Result',
 };
-const COLUMNS = { ...TIMED, idle: 'Idle', rssMb: 'MB' };
-const REMOVED_COLUMNS = Object.keys(COLUMNS).filter((name) => name !== 'result');
-const KEPT_COLUMNS = Object.keys(TIMED).filter((name) => !['slowHandler', 'latency'].includes(name));
+const COLUMNS = { ...TIMED, idle: 'Idle', rssMb: 'MB', keptBytes: 'Bytes' };
+const REMOVED_COLUMNS = Object.keys(COLUMNS).filter((name) => !['result', 'keptBytes'].includes(name));
 
 export const list = (items) => new Intl.ListFormat('en-GB').format(items);
 const unique = (items) => [...new Set(items)];
@@ -49,6 +49,56 @@ function mainTable(results, keeps, columns) {
   return table([['Backend', 'Library', ...columns.map((column) => COLUMNS[column])], ...rows], 2);
 }
 
+/** Each setup with kept jobs, divided by its reference in the same run. */
+function keptRatios(results) {
+  const columns = KEPT_COLUMNS.filter((column) => column !== 'result');
+  const rows = results.flatMap((result) => {
+    const libraries = shownIn(result);
+    return libraries
+      .filter(({ reference }) => reference !== undefined)
+      .map(({ name, title, reference }, index) => [
+        index === 0 ? `**${titleOf(result)}**` : '',
+        title,
+        reference === 'ours' ? 'untracked jobs' : libraries.find((other) => other.name === reference)?.title,
+        ...columns.map((column) => {
+          const ratio = ratioIn(result, column, name, reference);
+          // The pushes of untracked jobs are measured only in a whole run.
+          if (ratio === null || (reference === 'ours' && !column.startsWith('drain.'))) return '';
+          return column === 'keptBytes' ? ratio.median.toFixed(2) : spreadText(ratio);
+        }),
+      ]);
+  });
+  return table(
+    [['Backend', 'Library', 'Divided by', ...columns.map((column) => COLUMNS[column])], ...rows],
+    3,
+  );
+}
+
+/** How each run of kept jobs was measured. Runs with the same description share a line. */
+function keptSetup(results) {
+  const describe = ({ rounds, effort, startedAt, machine, node }) =>
+    `${rounds} rounds of ${effort.ms / 1_000} s on ${startedAt.slice(0, 10)}, with Node ${node} on ${machine}`;
+  const peers = results.flatMap((result) =>
+    peersIn(result)
+      .filter(({ keepsJobs }) => keepsJobs)
+      .map((peer) => `${peer.package} ${result.versions[peer.package]}`),
+  );
+  return [
+    ...[...Map.groupBy(results, describe)].map(
+      ([run, same]) => `- ${list(same.map(({ server }) => server))}: ${run}.`,
+    ),
+    `- Libraries: ${list(unique(peers))}.`,
+    ...failuresOf(results).map((line) => `- ${line}`),
+  ].join('\n');
+}
+
+function failuresOf(results) {
+  const failures = results.flatMap((result) =>
+    result.failures.map(({ library, measurement }) => `${library} on ${titleOf(result)} (${measurement})`),
+  );
+  return failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`];
+}
+
 /** How many times as fast as this package the peer is, for each measurement in which it leads. */
 function leadsOf(result, { name, against = 'ours' }) {
   return Object.entries(TIMED).flatMap(([column, heading]) => {
@@ -61,9 +111,14 @@ function leadsOf(result, { name, against = 'ours' }) {
   });
 }
 
-function fasterPeers(results) {
-  const pairs = results.flatMap((result) => peersIn(result).map((peer) => ({ result, peer })));
-  const lines = pairs.flatMap(({ result, peer }) => {
+function fasterPeers({ whole, kept }) {
+  const pairsIn = (results) => results.flatMap((result) => peersIn(result).map((peer) => ({ result, peer })));
+  const pairs = pairsIn(whole).filter(({ peer }) => !peer.isVariant);
+  const timed = [
+    ...pairs.filter(({ peer }) => !peer.keepsJobs),
+    ...pairsIn(kept).filter(({ peer }) => peer.keepsJobs),
+  ];
+  const lines = timed.flatMap(({ result, peer }) => {
     const leads = leadsOf(result, peer);
     return leads.length === 0
       ? []
@@ -121,13 +176,10 @@ function setup(results) {
   const nodes = unique(results.map(({ node }) => node)).map(
     (node) => `${node} (${list(results.filter((result) => result.node === node).map(titleOf))})`,
   );
-  const failures = results.flatMap((result) =>
-    result.failures.map(({ library, measurement }) => `${library} on ${titleOf(result)} (${measurement})`),
-  );
   return [
     `Each figure is the median of ${all(({ rounds }) => String(rounds))} rounds of ${all(({ effort }) => String(effort.ms / 1_000))} seconds, with ${all(({ effort }) => String(effort.bytes))}-byte payloads.`,
     spreadOf(results),
-    ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
+    ...failuresOf(results),
     '',
     `- Machine: ${all(({ machine }) => machine)}, which workers and servers share, on ${all(({ startedAt }) => startedAt.slice(0, 10))}.`,
     `- Servers: ${list(results.filter(({ backend }) => backend !== 'memory').map(({ server }) => server))}.`,
@@ -138,26 +190,34 @@ function setup(results) {
   ].join('\n');
 }
 
-function headline(results) {
-  const quoted = results.filter(({ backend }) => HEADLINE_BACKENDS.includes(backend));
-  const lines = quoted.map((result) => {
-    const rate = (library) => text(result, 'drain.c10', library);
-    const peers = (keeps) =>
-      peersIn(result)
-        .filter(({ keepsJobs = false, against }) => keepsJobs === keeps && against !== 'prefetch')
-        .map(({ name, title }) => `${title} ${rate(name)}`)
-        .join(', ');
-    return `- **${titleOf(result)}:** ${rate('ours')} with jobs removed (${peers(false)}), and ${rate('tracked')} with jobs kept (${peers(true)}).`;
-  });
+function headline({ whole, kept }) {
+  const linesOf = (results, ours, keeps) =>
+    results
+      .filter(({ backend }) => HEADLINE_BACKENDS.includes(backend))
+      .map((result) => {
+        const rate = (library) => text(result, 'drain.c10', library);
+        const peers = peersIn(result)
+          .filter(
+            ({ keepsJobs = false, against, isVariant }) =>
+              keepsJobs === keeps && against !== 'prefetch' && !isVariant,
+          )
+          .map(({ name, title }) => `${title} ${rate(name)}`);
+        const hasTutorial = keeps && figureIn(result, 'drain.c10', 'tutorial') !== null;
+        const tutorial = hasTutorial ? `, or ${rate('tutorial')} with the tutorial's set-up` : '';
+        return `- **${titleOf(result)}, jobs ${keeps ? 'kept' : 'removed'}:** ${rate(ours)}${tutorial} (${peers.join(', ')}).`;
+      });
+  const lines = [...linesOf(kept, 'tracked', true), ...linesOf(whole, 'ours', false)];
   return `These are jobs per second for one worker process at concurrency 10, with empty handlers:\n\n${lines.join('\n')}`;
 }
 
 export const comparisonParts = {
   chart: () =>
     '![Jobs per second for each library at concurrency 1, 10 and 100, with jobs removed and kept](performance/drain.svg)',
-  removed: (results) => mainTable(results, false, REMOVED_COLUMNS),
-  kept: (results) => mainTable(results, true, KEPT_COLUMNS),
+  removed: ({ whole }) => mainTable(whole, false, REMOVED_COLUMNS),
+  kept: ({ kept }) => mainTable(kept, true, KEPT_COLUMNS),
+  'kept-ratios': ({ kept }) => keptRatios(kept),
+  'kept-setup': ({ kept }) => keptSetup(kept),
   'faster-peers': fasterPeers,
-  setup,
+  setup: ({ whole }) => setup(whole),
   headline,
 };

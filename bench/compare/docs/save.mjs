@@ -1,9 +1,9 @@
 // Saves results in docs/performance/, and fills the marked parts of the performance page and the README from them.
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { formatted } from '../../../scripts/format.mjs';
-import { comparisons } from '../libraries.mjs';
+import { comparisons, KEPT_BACKENDS } from '../libraries.mjs';
 import { chartOf } from './chart.mjs';
 import { comparisonParts } from './page.mjs';
 import { productionParts } from './production.mjs';
@@ -13,6 +13,7 @@ const PART = /^(<!-- measured: (\S+) -->)$[^]*?^(<!-- \/measured -->)$/gm;
 
 const pathOf = (file) => fileURLToPath(new URL(`../../../${file}`, import.meta.url));
 const resultPath = (name) => pathOf(`docs/performance/${name}.json`);
+const keptNameOf = (backend) => `${backend}-kept`;
 
 async function writeFormatted(filepath, text) {
   await writeFile(filepath, await formatted(filepath, text));
@@ -21,6 +22,13 @@ async function writeFormatted(filepath, text) {
 export async function saveResult(name, result) {
   await mkdir(pathOf('docs/performance'), { recursive: true });
   await writeFormatted(resultPath(name), JSON.stringify(result));
+}
+
+/** A run with --kept has its own file. The next whole run of that backend has newer figures, and deletes it. */
+export async function saveComparison(result, { isKeptOnly }) {
+  const keptName = keptNameOf(result.backend);
+  await saveResult(isKeptOnly ? keptName : result.backend, result);
+  if (!isKeptOnly) await rm(resultPath(keptName), { force: true });
 }
 
 const readResult = async (path) => JSON.parse(await readFile(path, 'utf8'));
@@ -47,8 +55,12 @@ export async function writeDocs() {
       'The results are saved, but the page was not updated, because others are from another machine. Measure those backends here too.',
     );
   }
+  const keptFiles = KEPT_BACKENDS.flatMap(
+    (backend) => [keptNameOf(backend), backend].map(resultPath).find(existsSync) ?? [],
+  );
+  const saved = { whole: results, kept: await Promise.all(keptFiles.map(readResult)) };
   await writeProductionDocs();
-  await fillParts('README.md', comparisonParts, results);
-  await writeFile(pathOf('docs/performance/drain.svg'), chartOf(results));
-  await fillParts(PAGE, comparisonParts, results);
+  await fillParts('README.md', comparisonParts, saved);
+  await writeFile(pathOf('docs/performance/drain.svg'), chartOf(saved));
+  await fillParts(PAGE, comparisonParts, saved);
 }

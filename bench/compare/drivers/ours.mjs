@@ -7,14 +7,21 @@ import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as lib from '../../../dist/lib/index.js';
 import { queueNames } from '../libraries.mjs';
+import { hasKey } from '../payload.mjs';
 import { backendOf } from '../testbed.mjs';
 
-const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
+const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue, QueueAdmin } = lib;
 /** The Redis server has no persistence on purpose, and the benchmark closes its workers itself. */
 const warn = (entry) => /appendonly|no-shutdown-hooks/.test(JSON.stringify(entry)) || console.warn(entry);
 export const SILENT = { log() {}, warn, error: console.error, fatal: console.error };
 /** The peers keep every finished job, so the history has no lower limit than the backlog. */
 const TRACKED = { stateStore: true, track: true, history: { maxCount: 10_000_000 } };
+/** The connection of docs/guides/getting-started.md. */
+export const TUTORIAL = {
+  monitoring: true,
+  track: { args: true },
+  history: { maxAgeSeconds: 7 * 24 * 3_600 },
+};
 
 const ON_JOB = Symbol('onJob');
 class Static {
@@ -56,12 +63,41 @@ export function jobOver(provider, options, hasSecret = false) {
   return SendInvoice;
 }
 
+/** Returns a job class whose handler reports its progress once. */
+function reportingJob() {
+  class ReportingInvoice {
+    constructor(invoice, address, at, note) {
+      this.invoice = invoice;
+      this.address = address;
+      this.at = at;
+      this.note = note;
+    }
+
+    async handle(mailer, delivery) {
+      await delivery.progress(50);
+      return mailer.handled(this);
+    }
+  }
+  const { prototype } = ReportingInvoice;
+  Job({ name: 'bench.reporting-invoice', inject: [Static, lib.JobDelivery] })(ReportingInvoice);
+  Handle()(prototype, 'handle', Object.getOwnPropertyDescriptor(prototype, 'handle'));
+  return ReportingInvoice;
+}
+
 const JOBS = {
   static: jobOver(Static),
   scoped: jobOver(Scoped),
   kept: jobOver(Static, { track: { args: true } }),
   sensitive: jobOver(Static, {}, true),
+  reporting: reportingJob(),
 };
+
+function jobClassOf({ scoped, keepsData, hasSecret, reportsProgress }) {
+  if (scoped) return JOBS.scoped;
+  if (keepsData) return JOBS.kept;
+  if (hasSecret) return JOBS.sensitive;
+  return reportsProgress ? JOBS.reporting : JOBS.static;
+}
 
 const ChunkedInvoice = lib.defineJob('bench.chunked-invoice');
 
@@ -88,15 +124,15 @@ async function connectionOf({ name, options }, features) {
   return { backend: () => store, isShared: true };
 }
 
-function featuresOf({ tracked, fanOut, features }) {
+function featuresOf({ tracked, isTutorial, fanOut, features }) {
+  if (isTutorial) return { ...TUTORIAL, history: { ...TUTORIAL.history, ...TRACKED.history } };
   if (tracked) return { ...TRACKED, ...features };
   return fanOut ? { stateStore: true } : features;
 }
 
 export async function open(where, setup) {
-  const { scoped = false, keepsData, hasSecret, keyed, queues, prefetch, chunk, logger = SILENT } = setup;
-  const SendInvoice =
-    JOBS[(scoped && 'scoped') || (keepsData && 'kept') || (hasSecret && 'sensitive') || 'static'];
+  const { keyEvery, queues, prefetch, chunk, logger = SILENT } = setup;
+  const SendInvoice = jobClassOf(setup);
   const job = chunk
     ? (payload) => new ChunkedInvoice(payload)
     : ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
@@ -120,14 +156,19 @@ export async function open(where, setup) {
 
   let pusher = await application();
   const workers = [];
-  const key = () => ({ uniqueKey: randomUUID() });
+  const keyOf = (payload) => (hasKey(payload, keyEvery) ? { uniqueKey: randomUUID() } : undefined);
+  const entryOf = (payload) => ({ job: job(payload), ...keyOf(payload) });
   const queue = pusher.get(Queue);
   return {
     queue,
-    push: (payload) => queue.push(job(payload), keyed && key()),
+    push: (payload) => queue.push(job(payload), keyOf(payload)),
     pushMany: (payloads, options) =>
-      queue.pushMany(payloads.map(keyed ? (each) => ({ job: job(each), ...key() }) : job), options),
+      queue.pushMany(payloads.map(keyEvery === undefined ? job : entryOf), options),
     result: async (payload) => queue.job(await queue.push(job(payload))).result(),
+    async countKept() {
+      const admin = new QueueAdmin((pusher ?? workers[0]).get(Queue));
+      return (await admin.history.counts('default')).succeeded;
+    },
     async fanOut(parts, parent) {
       const batch = await queue.batch([], { open: true, onSuccess: job(parent) });
       for (const part of parts) await batch.add(part.map(job));

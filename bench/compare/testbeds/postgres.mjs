@@ -72,6 +72,7 @@ async function connected(connectionString) {
 }
 
 const SETTINGS = `select current_setting('server_version') as version, current_setting('fsync') as fsync`;
+const TABLES = `select coalesce(sum(pg_total_relation_size(relid)), 0) as bytes from pg_stat_user_tables`;
 const SESSIONS = `select from pg_stat_activity where datname = $1 and backend_type = 'client backend'`;
 
 export async function openTestbed({ usesTestServer, detached, parameters = {} } = {}) {
@@ -118,6 +119,9 @@ export async function openTestbed({ usesTestServer, detached, parameters = {} } 
     filled: () => query('analyze'),
     // The server would do this by itself, some time after a table was filled.
     maintain: () => query('vacuum analyze'),
+    compact: () => query('vacuum full'),
+    /** The size of all tables with their indexes. */
+    storedBytes: async () => Number((await query(TABLES))[0].bytes),
     query,
     async close() {
       await drop();

@@ -16,6 +16,8 @@ export async function openTestbed({ detached } = {}) {
       const redis = { host: '127.0.0.1', port };
       return { redis, ours: { name: 'redis', options: { url: `redis://127.0.0.1:${port}` } } };
     },
+    /** The memory of all keys. */
+    storedBytes: async () => Number(/^used_memory_dataset:(\d+)/m.exec(await admin.info('memory'))[1]),
     async close() {
       admin.disconnect();
       await end();

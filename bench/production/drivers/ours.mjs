@@ -1,7 +1,6 @@
 // The set-up that the getting-started guide recommends. Both retention limits follow the sizes, so a full store is at its limits.
-import { QueueAdmin } from '../../../dist/lib/index.js';
-import { open as openApplication } from '../../compare/drivers/ours.mjs';
-import { DAY_SECONDS, FAILURE } from '../workload.mjs';
+import { open as openApplication, TUTORIAL } from '../../compare/drivers/ours.mjs';
+import { FAILURE } from '../workload.mjs';
 
 const EXPECTED_LOGS = [FAILURE, 'appendonly', 'failedJobs.maxCount', 'worker.no-shutdown-hooks'];
 
@@ -14,9 +13,8 @@ export async function open(where, { kept, failed, isFilling }) {
   const application = await openApplication(where, {
     logger: { log() {}, warn: report, error: report, fatal: report },
     features: {
-      monitoring: true,
-      track: { args: true },
-      history: { maxAgeSeconds: 7 * DAY_SECONDS, maxCount: kept },
+      ...TUTORIAL,
+      history: { ...TUTORIAL.history, maxCount: kept },
       failedJobs: { maxCount: isFilling ? Infinity : failed },
     },
   });
@@ -24,9 +22,8 @@ export async function open(where, { kept, failed, isFilling }) {
     ...application,
     async counts() {
       const { ready, reserved, ...counts } = await application.queue.counts();
-      const { succeeded } = await new QueueAdmin(application.queue).history.counts('default');
       return {
-        kept: succeeded,
+        kept: await application.countKept(),
         failed: counts.failed,
         delayed: counts.delayed,
         unfinished: ready + reserved,
