@@ -98,7 +98,7 @@ export class Connections {
     warn?: Warn,
     selection: Selection = {},
   ): Promise<QueueConnection | null> {
-    // The search fails on a broker, and without the store's table or permissions.
+    // The search fails on a broker, and without the store's permissions.
     if (mayMissStore(connection))
       connection.settings.stateStore ||= await holdsOwnRecords(connection, selection).catch(() => false);
     await this.#createIfConfigured(connection.stateStoreName, warn);

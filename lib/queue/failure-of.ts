@@ -1,10 +1,4 @@
-import {
-  type Failure,
-  type FailureCause,
-  isNotSetUp,
-  QueueServerException,
-  ServerRefused,
-} from '../contract/index.js';
+import { type Failure, type FailureCause, QueueServerException, ServerRefused } from '../contract/index.js';
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { CAUSE } from '../internal/format.js';
 import { orUndefined } from '../internal/or-undefined.js';
@@ -60,9 +54,14 @@ export function ignoreOutage(error: unknown): void {
   if (!(error instanceof QueueServerException)) throw error;
 }
 
-/** For `catch()`. It returns null if a table or a permission is missing, and throws any other error. */
-export function ignoreNotSetUp(error: unknown): null {
-  if (isNotSetUp(error)) return null;
+/** Whether a request needs a permission that a restricted user may lack. */
+export function isForbidden(error: unknown): boolean {
+  return error instanceof ServerRefused && error.isForbidden === true;
+}
+
+/** For `catch()`. It returns null if a permission is missing, and throws any other error. */
+export function ignoreForbidden(error: unknown): null {
+  if (isForbidden(error)) return null;
   throw error;
 }
 

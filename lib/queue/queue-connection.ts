@@ -9,7 +9,6 @@ import {
   type FeatureSettings,
   hasStateStore,
   InvalidQueueArgumentException,
-  isNotSetUp,
   LIMIT,
   type LimitStatus,
   MalformedJobSettledException,
@@ -41,6 +40,7 @@ import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
 import { Chains } from './chains.js';
 import { EvictionGuard } from './eviction-guard.js';
+import { isForbidden } from './failure-of.js';
 import type { Feature, JobEnd, KeyedWriter, ParkedJobs } from './feature.js';
 import { type CommitOptions, Pusher, type PusherOptions, type Staging, type WaitingJobs } from './pusher.js';
 import { type ConsumerOptions, Receiver, type ReserveResult } from './receiver.js';
@@ -332,7 +332,7 @@ export class QueueConnection implements ObservedConnection {
   ): Promise<Counts & Pick<QueueCounts, 'parked'>> {
     // An outage of the state store must not hide the backend's counts.
     let isPartial = false;
-    const leaveOut = (error: unknown): void => void (isPartial = !isNotSetUp(error));
+    const leaveOut = (error: unknown): void => void (isPartial = !isForbidden(error));
     const parking = this.hasStateStore ? this.parking?.count(queue).catch(leaveOut) : undefined;
     const counts = await count();
     const parked = parking && (await within(PARKED_COUNT_MS, parking).catch(leaveOut));

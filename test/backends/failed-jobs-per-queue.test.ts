@@ -7,7 +7,7 @@ import { waitFor } from '../support/eventually.js';
 import { newPrefix, openRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 import { backendContext, openBackend } from '../support/sql/files.js';
-import { databaseAt, describeOnEachDatabase } from '../support/sql/state.js';
+import { describeOnEachDatabase, migratedDatabase } from '../support/sql/state.js';
 
 const FAILED_JOBS: FailedJobsOption = {
   maxAgeSeconds: 0.001,
@@ -44,7 +44,7 @@ describe.runIf(isTested('memory'))('failed jobs (memory)', () => {
 
 describeOnEachDatabase('failed jobs', (driver) => {
   suite(async (failedJobs) =>
-    openBackend({ connection: (await databaseAt(3, driver)).connection, failedJobs }),
+    openBackend({ connection: (await migratedDatabase(driver)).connection, failedJobs }),
   );
 });
 

@@ -60,13 +60,13 @@ test.each(DATABASES)('migrate makes the tables, once, on %s', async (_, __, open
   expect(refused.err).toContain('kinetis-queue migrate');
   expect(await commandLine(['migrate'], { env })).toMatchObject({
     code: 0,
-    out: expect.stringMatching(mentions('default', 3)),
+    out: expect.stringMatching(mentions('default', 6)),
     err: '',
   });
-  expect(await jsonOf(['migrate'], { env })).toMatchObject({ code: 0, json: { before: 3, version: 3 } });
+  expect(await jsonOf(['migrate'], { env })).toMatchObject({ code: 0, json: { before: 6, version: 6 } });
   expect(await commandLine(['migrate', '--check'], { env })).toMatchObject({
     code: 0,
-    out: expect.stringMatching(mentions('default', 3)),
+    out: expect.stringMatching(mentions('default', 6)),
     err: '',
   });
   expect((await commandLine(['stats'], { env })).code).toBe(0);
@@ -105,7 +105,7 @@ test('the prefix of the environment names the tables', { tags: ['no-server'] }, 
     'create table if not exists shop_jobs',
   );
   const { out } = await commandLine(['migrate', '--json'], { env });
-  expect(JSON.parse(out)).toEqual({ connection: 'default', before: 0, version: 3 });
+  expect(JSON.parse(out)).toEqual({ connection: 'default', before: 0, version: 6 });
   const backend = await sql({
     connection: { driver: 'sqlite', file: env['DB_DATABASE'] ?? '' },
     tablePrefix: 'shop_',
@@ -121,7 +121,7 @@ test('--check prints JSON', { tags: ['no-server'] }, async () => {
     code: 1,
     connection: 'default',
     present: 0,
-    needed: 3,
+    needed: 6,
     isCurrent: false,
   });
 });

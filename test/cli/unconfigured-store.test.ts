@@ -1,5 +1,4 @@
 import { Test } from '@nestjs/testing';
-import Database from 'better-sqlite3';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import {
   getQueueToken,
@@ -15,7 +14,6 @@ import {
 } from '../../lib/index.js';
 import { Monitoring } from '../../lib/features/monitoring/index.js';
 import { drain } from '../../lib/testing.js';
-import { temporaryFile } from '../support/sql/files.js';
 import { BROKERS } from './support/brokers.js';
 import { commandLine } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
@@ -219,13 +217,4 @@ describe('if the store is not found', () => {
       expect(await cli('clear --queue=default')).toMatchObject(REJECTED);
     },
   );
-
-  test('a database without the state table still works', { tags: ['no-server'] }, async () => {
-    const file = await temporaryFile();
-    const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: file };
-    await commandLine(['migrate'], { env });
-    new Database(file).exec('drop table kinetis_queue_state_records').close();
-    for (const line of ['stats', 'job search', 'clear --queue=mail --force', 'failed retry --all'])
-      expect({ line, ...(await commandLine(line.split(' '), { env })) }).toMatchObject({ line, code: 0 });
-  });
 });

@@ -289,19 +289,4 @@ describe('one stored name for different queues', () => {
     expect(await mail.clashes()).toEqual([]);
     expect(await mail.warningsAtClose()).toEqual([]);
   });
-
-  it('is not checked in an outbox that lacks the table, which keeps working', async () => {
-    const { common, shop } = await threeDatabases();
-    new Sqlite(common.file).exec('drop table common_state_records').close();
-    const app = await application(shop({ outbox: 'db' }));
-    const ran: number[] = [];
-    app.client.handle(Invoice, ({ data }) => void ran.push(data));
-
-    await commit(common.file, (options) => app.client.queue.push(new Invoice({ n: 1 }), options));
-    await app.client.workers.start();
-
-    await waitFor('the job', () => ran.length === 1);
-    const findings = await app.client.admin.findings({ observeSeconds: 0 });
-    expect(findings.filter(({ cause }) => ['name-clash', 'unchecked'].includes(cause))).toEqual([]);
-  });
 });

@@ -21,7 +21,8 @@ export async function sqlLocation(client: SqlClient, { source, tables }: SqlSett
   const { prefix } = tables;
   if (source.kind === 'file') return { ...sqliteFile(source.file), prefix };
   const schema =
-    tables.schema ?? (await within(SCHEMA_WAIT_MS, client.session(schemaInUse)).catch(() => undefined));
+    tables.schema ??
+    (await within(SCHEMA_WAIT_MS, client.sessionOnAnyTables(schemaInUse)).catch(() => undefined));
   // Another tool may still create the tables elsewhere, so the stored names must not be compared by this schema.
   const part = client.opened?.dialect.isSearching ? 'new tables in schema' : 'schema';
   return { ...serverOf(source), [part]: schema, prefix };

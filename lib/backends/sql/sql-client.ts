@@ -1,4 +1,4 @@
-import { QueueException } from '../../contract/index.js';
+import { QueueException, SchemaOutdatedException } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { atEndOfTick } from '../../internal/time.js';
 import type { CommonName, SqlDialect } from './dialects/sql-dialect.js';
@@ -11,6 +11,7 @@ import {
   type SqlSession,
 } from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
+import { SchemaCheck } from './schema-check.js';
 import { Blocked, failedAs, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
 import { storageFaultOf } from './storage-errors.js';
@@ -30,6 +31,12 @@ export interface WorkOptions extends Partial<SessionOptions> {
   readonly longestLockWaitMs?: number;
 }
 
+interface Owner {
+  /** The name of the connection. */
+  readonly connection?: string;
+  warn(message: string): void;
+}
+
 interface Timeouts {
   readonly leaseSeconds: number;
   readonly acquireTimeoutMs: number;
@@ -44,6 +51,7 @@ export class SqlClient {
   /** What this process has tried. It shows the check of the server that the account is not meant to be a viewer's. */
   readonly usage = { pushedAt: -Infinity, hasReserved: false };
   readonly guard: TableGuard;
+  readonly schemaCheck: SchemaCheck;
   readonly #source: DatabaseSource;
   readonly acquireTimeoutMs: number;
   #longestLockWaitMs: number;
@@ -55,8 +63,9 @@ export class SqlClient {
   #isUsed = false;
   #isClosed = false;
 
-  constructor(source: DatabaseSource, timeouts: Timeouts, warn = (_message: string): void => undefined) {
-    this.guard = new TableGuard(warn);
+  constructor(source: DatabaseSource, timeouts: Timeouts, owner?: Owner) {
+    this.guard = new TableGuard((message) => owner?.warn(message));
+    this.schemaCheck = new SchemaCheck(owner?.connection ?? 'default');
     this.#source = source;
     this.acquireTimeoutMs = timeouts.acquireTimeoutMs;
     this.#longestLockWaitMs = timeouts.longestLockWaitMs ?? LONGEST_LOCK_WAIT_MS;
@@ -87,7 +96,21 @@ export class SqlClient {
 
   /** Work that meets a lock was not applied, so it is repeated until `longestLockWaitMs` is over. */
   session<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
-    return this.#session(this.guard.around(work, options?.purpose), options);
+    return this.#session(this.#guarded(work, options?.purpose), options);
+  }
+
+  /** Like `session()`, for work that finds, checks or migrates the tables, which may be missing or outdated. */
+  sessionOnAnyTables<T>(work: Work<T>): Promise<T> {
+    return this.#session(work);
+  }
+
+  #guarded<T>(work: Work<T>, purpose: Purpose | undefined): Work<T> {
+    const guarded = this.guard.around(work, purpose);
+    if (this.schemaCheck.hasPassed) return guarded;
+    return async (session, dialect) => {
+      if (!this.schemaCheck.hasPassed) await this.schemaCheck.run(session, dialect);
+      return guarded(session, dialect);
+    };
   }
 
   async #session<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
@@ -109,13 +132,14 @@ export class SqlClient {
   /** Tables that have gone missing may be in the other schema by now: moved, or dropped and migrated again. It never rejects. */
   async searchAgainAfter(failure: unknown): Promise<void> {
     const database = this.#opened;
-    if (failedAs(failure, 'schema') && database?.dialect.isSchemaOpen && !database.dialect.isSearching)
+    const areMissing = failedAs(failure, 'schema') || failure instanceof SchemaOutdatedException;
+    if (areMissing && database?.dialect.isSchemaOpen && !database.dialect.isSearching)
       await this.#prepare(database).catch(() => undefined);
   }
 
   /** Like `session()`, but rejects with `Blocked` instead of waiting for a lock. */
   async sessionUnlessBlocked<T>(work: Work<T>, options?: WorkOptions): Promise<T> {
-    const guarded = this.guard.around(work, options?.purpose);
+    const guarded = this.#guarded(work, options?.purpose);
     const result = await this.#session(async (session, dialect) => {
       try {
         return await guarded(session, dialect);
@@ -129,7 +153,7 @@ export class SqlClient {
     return result;
   }
 
-  /** Like `session()`. If nothing else uses the database, it leaves no idle socket, which would keep the process from exiting. */
+  /** Like `sessionOnAnyTables()`. If nothing else uses the database, it leaves no idle socket, which would keep the process from exiting. */
   async backgroundSession<T>(work: Work<T>): Promise<T> {
     try {
       return await this.#runOn(await this.#withTables(this.#openOnce()), work);

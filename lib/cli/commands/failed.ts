@@ -10,7 +10,6 @@ import {
 import {
   type FailedParent,
   hasDeadLetters,
-  isNotSetUp,
   MAX_FAILED_SCAN,
   NAME,
   type RetryOutcome,
@@ -19,7 +18,7 @@ import { hideUsualNames, NO_MARKS, Secrets, UNREDACTED } from '../../jobs/index.
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
-import { displayed, inOrderOfFailure } from '../../queue/index.js';
+import { displayed, inOrderOfFailure, isForbidden } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
@@ -319,7 +318,7 @@ async function queuesWithOwedUndos(from: Queue, { terminal }: CommandContext): P
   try {
     return [...new Set((await owingJobs(new QueueAdmin(from).steps)).map(({ queue }) => queue))];
   } catch (error) {
-    if (!isNotSetUp(error))
+    if (!isForbidden(error))
       terminal.note('warning: The unfinished undos could not be listed. Try again later.');
     return [];
   }

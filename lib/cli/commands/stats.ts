@@ -1,12 +1,12 @@
 import type { Queue } from '../../api/index.js';
-import { isNotSetUp, type Pause, type QueueCounts } from '../../contract/index.js';
+import type { Pause, QueueCounts } from '../../contract/index.js';
 import { countInbox, describeRows, failedRowsNote, type InboxStatus } from '../../features/inbox/index.js';
 import { pauseAge, queuePauseIn, readQueuePause } from '../../features/limits/index.js';
 import type { Outbox } from '../../features/outbox/index.js';
 import { sleep } from '../../internal/time.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
-import { errorText } from '../../queue/index.js';
+import { errorText, isForbidden } from '../../queue/index.js';
 import { command } from '../command.js';
 import { type LimitedCounts, limitReport, openLimits } from '../limit-report.js';
 import { AGE, CONNECTION, queuesOption } from '../options.js';
@@ -118,7 +118,7 @@ async function unreadStore({ connection }: Queue): Promise<string[]> {
     await connection.parking?.queues();
     return [];
   } catch (error) {
-    return isNotSetUp(error) ? [] : [`Parked jobs were not counted. ${errorText(error).message}`];
+    return isForbidden(error) ? [] : [`Parked jobs were not counted. ${errorText(error).message}`];
   }
 }
 

@@ -14,7 +14,6 @@ import {
   outcomesOf,
   type QueueBackend,
   retentionOf,
-  SchemaOutdatedException,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
@@ -78,10 +77,7 @@ async function recordSources(connection: QueueConnection): Promise<(TextSource |
   const store = holder.stateStore();
   if (!isBuiltInStore(store) || !store.scans)
     return [{ label, reason: 'a custom store cannot list all its records' }];
-  const scans = await store.scans().catch((error: unknown) => {
-    if (stateBackend === null && error instanceof SchemaOutdatedException) return [];
-    throw error;
-  });
+  const scans = await store.scans();
   const outcomes = outcomesOf(holder);
   // Outcomes belong to the connection that has their queues.
   const owner = holder === backend ? connection.storedName : '';

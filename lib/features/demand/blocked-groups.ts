@@ -1,5 +1,5 @@
 import { canBrowse, type LimitStatus, type QueueBackend, type QueueCounts } from '../../contract/index.js';
-import { ignoreNotSetUp, jobIn } from '../../queue/index.js';
+import { ignoreForbidden, jobIn } from '../../queue/index.js';
 import { room } from './startable.js';
 
 const MAX_READ = 500;
@@ -27,7 +27,7 @@ export async function readyInBlockedGroups(
 
   const state = ready <= delayed ? 'ready' : 'delayed';
   // The database user of a monitor may count jobs, but not read them.
-  const page = await backend.listJobs({ queue, state, limit: MAX_READ + 1 }).catch(ignoreNotSetUp);
+  const page = await backend.listJobs({ queue, state, limit: MAX_READ + 1 }).catch(ignoreForbidden);
   if (page === null || page.cursor !== null) return 0;
   const names = new Set<string | undefined>(blocked.map(({ group }) => group));
   const found = page.jobs.filter((job) => names.has(jobIn(job)?.body.group)).length;

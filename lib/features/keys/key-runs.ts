@@ -1,4 +1,4 @@
-import { isNotSetUp, JobCancelledException, type QueuedJob } from '../../contract/index.js';
+import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
 import {
   clashes,
   DeliveryData,
@@ -6,6 +6,7 @@ import {
   endsJob,
   type Feature,
   type HeldDelivery,
+  isForbidden,
   jobIn,
   keyClash,
   type NamedJob,
@@ -74,7 +75,7 @@ export class KeyRuns implements Feature {
     const key = this.#keyRecordIdOf(delivery.job);
     if (key === null) return undefined;
     const unlessUnused = (error: unknown): undefined => {
-      if (!isNotSetUp(error) || delivery.job.body.track) throw error;
+      if (!isForbidden(error) || delivery.job.body.track) throw error;
     };
     return this.#outages
       .retry(delivery, SHORT_RETRY_MS, () => this.#takeTurn(delivery, key).catch(unlessUnused))

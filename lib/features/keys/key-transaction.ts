@@ -1,7 +1,6 @@
 import {
   failedWrite,
   type FindOptions,
-  isNotSetUp,
   type JobBody,
   type JoiningBackend,
   type JoiningStateStore,
@@ -9,7 +8,7 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { Batcher, Batchers } from '../../internal/batcher.js';
-import { ignoreOutage } from '../../queue/index.js';
+import { ignoreOutage, isForbidden } from '../../queue/index.js';
 import { assertWritten, type RecordView, type StateView } from '../../state/index.js';
 import { holderOf } from './holders.js';
 import { type Intent, intentNameOf, newIntent, type PendingPush, pendingPushesOf } from './intent-record.js';
@@ -163,7 +162,7 @@ export class KeyTransaction implements Reader {
       return { status: 'duplicate', holder };
     } catch (error) {
       // Without the permission to delete it, the job stays, and runs after the other.
-      return isNotSetUp(error) ? { status: 'applied' } : failedWrite(error);
+      return isForbidden(error) ? { status: 'applied' } : failedWrite(error);
     }
   }
 

@@ -1,14 +1,7 @@
-import {
-  isNotSetUp,
-  JOB_ID,
-  NAME,
-  parseArgument,
-  type RetryOutcome,
-  type StepStatus,
-} from '../../contract/index.js';
+import { JOB_ID, NAME, parseArgument, type RetryOutcome, type StepStatus } from '../../contract/index.js';
 import { formatJobs } from '../../internal/format.js';
 import { type EntriesOf, strictOptions } from '../../internal/options.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { isForbidden, type QueueConnection } from '../../queue/index.js';
 import { PAGE, type RecordView } from '../../state/index.js';
 import type { FailedJobChanges } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
@@ -135,7 +128,7 @@ export function retriesWithUndos({ stopped, tracker }: Steps, changes: FailedJob
       : 'missing';
   // Plain jobs can be retried without the state store.
   const warn = (error: unknown): 'missing' => {
-    if (!isNotSetUp(error))
+    if (!isForbidden(error))
       tracker.connection.reporter.warn('Unfinished undos could not be retried. Try again later.', error);
     return 'missing';
   };

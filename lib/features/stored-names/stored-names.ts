@@ -1,7 +1,7 @@
 import { hasStateStore, settingOf } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { formatAge } from '../../internal/format.js';
-import { type Feature, ignoreNotSetUp, type QueueConnection } from '../../queue/index.js';
+import { type Feature, ignoreForbidden, type QueueConnection } from '../../queue/index.js';
 import { Records, StateClient } from '../../state/index.js';
 import type { WorkerFeature } from '../../worker/index.js';
 import { outboxOf } from '../outbox/index.js';
@@ -80,9 +80,9 @@ export class StoredNames implements WorkerFeature {
     if (this.#recording) await endsWithin(CLOSE_WAIT_MS, this.#recording);
   }
 
-  /** Only reads. A server without the table or the permission has nothing to report. */
+  /** Only reads. A server on which this user lacks the permission has nothing to report. */
   async clashes(): Promise<ClashReport[]> {
-    const found = this.#servers().map((server) => this.#clashesOn(server).catch(ignoreNotSetUp));
+    const found = this.#servers().map((server) => this.#clashesOn(server).catch(ignoreForbidden));
     const all = (await Promise.all(found)).flatMap((clashes) => clashes ?? []);
     return [...new Map(all.map((each) => [each.key, each])).values()];
   }

@@ -1,4 +1,3 @@
-import { SchemaOutdatedException } from '../../contract/index.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { backoffMs, Wakeup } from '../../internal/time.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
@@ -121,10 +120,8 @@ async function pollUntilAborted(timers: Timers, shared: SharedPoll) {
       pollBy(poll.nextDueAt);
       failures = 0;
     } catch (error) {
-      // Without the tables no timer can exist, and the worker may not need them.
-      const isUnused = error instanceof SchemaOutdatedException && timers.watched.size === 0;
-      if (!isUnused && !signal.aborted) shared.oldest.log.observerFailed('periodic task', error, null);
-      pollAt = performance.now() + (isUnused ? 30 * POLL_MS : backoffMs((failures += 1), OUTAGE_BACKOFF));
+      if (!signal.aborted) shared.oldest.log.observerFailed('periodic task', error, null);
+      pollAt = performance.now() + backoffMs((failures += 1), OUTAGE_BACKOFF);
     }
     // Even a poll that is due waits for a timer, so that a store in memory cannot starve the event loop.
     do await wakeup.wait(signal.aborted ? 0 : leftMs());

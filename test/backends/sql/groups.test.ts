@@ -12,7 +12,12 @@ import { migrateSqlQueue } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { newJob, type NewJobFields, openBackend, queryOnce } from '../../support/sql/files.js';
 import { openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
-import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+import {
+  databaseAt,
+  describeOnEachDatabase,
+  insertOfOldJob,
+  migratedDatabase,
+} from '../../support/sql/state.js';
 
 const ONE_AT_A_TIME: QueueLimits = { perGroup: { concurrency: 1 } };
 
@@ -31,8 +36,10 @@ async function groupsOf(backend: SqlBackend, limit = 10): Promise<unknown[]> {
   return (await backend.reserve(['mail'], limit)).map(({ group }) => group);
 }
 
-async function setUp(driver: ServerDriver | null, limits?: QueueLimits, version = 3) {
-  const { connection, database, execute } = await databaseAt(version, driver);
+async function setUp(driver: ServerDriver | null, limits?: QueueLimits, version?: number) {
+  const { connection, database, execute } = await (version
+    ? databaseAt(version, driver)
+    : migratedDatabase(driver));
   const open = (more = {}) => openBackend({ connection, limits: limits ? { mail: limits } : {}, ...more });
   const leftovers = () =>
     queryOnce(
@@ -67,13 +74,13 @@ async function racePushesAgainstLastAcks(driver: ServerDriver | null, rounds: nu
 
 describeOnEachDatabase('groups on SQL', (driver) => {
   it.each([1, 2])('need a migration from version %i, which keeps the jobs', async (version) => {
-    const { backend, open, connection } = await setUp(driver, undefined, version);
+    const { backend, open, connection, execute } = await setUp(driver, undefined, version);
     const limited = await open({ limits: { mail: ONE_AT_A_TIME } });
-    await backend.store([newJob()]);
+    await execute(insertOfOldJob(driver));
     await expect(backend.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
     await expect(backend.store([jobOf('a')])).rejects.toBeInstanceOf(SchemaOutdatedException);
     await expect(backend.pauseFor('mail', 'a', 1)).rejects.toBeInstanceOf(SchemaOutdatedException);
-    expect(await backend.schemaState()).toMatchObject({ present: version, needed: 3 });
+    expect(await backend.schemaState()).toMatchObject({ present: version, needed: 6 });
     expect(await backend.diagnose()).toMatchObject([{ topic: 'schema', level: 'problem' }]);
 
     // A connection that was opened before the migration finds the groups without a restart.
@@ -85,30 +92,29 @@ describeOnEachDatabase('groups on SQL', (driver) => {
 
   it.runIf(driver !== null)('let pushes through while their migration waits for a transaction', async () => {
     if (driver === null) return;
-    const { backend, connection } = await setUp(driver, undefined, 2);
+    const { connection, execute } = await setUp(driver, undefined, 2);
     const { em } = await openServerOrm(driver, 'database' in connection ? (connection.database ?? '') : '');
     const waiting =
       driver.server === 'postgres'
         ? "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
         : "select 1 from information_schema.processlist where db = database() and state like '%metadata lock'";
     const { migrated } = await em.transactional(async (transaction) => {
-      await backend.store([newJob()], { transaction });
+      await transaction.execute(insertOfOldJob(driver));
       const migration = migrateSqlQueue(connection);
       await waitFor('the migration', async () => (await queryOnce({ connection }, waiting)).length > 0);
-      expect(await backend.store([newJob()])).toEqual([{ status: 'applied' }]);
+      expect(await execute(insertOfOldJob(driver))).toBe(1);
       return { migrated: migration };
     });
-    expect(await migrated).toBeGreaterThanOrEqual(3);
+    expect(await migrated).toBe(6);
   });
 
-  it('leave plain jobs working when a schema diff drops their tables, and are found again by a migration', async () => {
+  it('are found again by a migration after a schema diff has dropped their tables', async () => {
     const { backend, open, connection, execute } = await setUp(driver);
-    await backend.store([jobOf('a'), jobOf('a'), jobOf('a'), newJob({ queue: 'other' })]);
+    await backend.store([jobOf('a'), jobOf('a'), jobOf('a')]);
     expect(await groupsOf(backend, 1)).toEqual(['a']);
     for (const table of ['groups', 'group_arrivals']) await execute(`drop table kinetis_queue_${table}`);
     const restarted = await open();
-    await restarted.connect();
-    expect(await restarted.reserve(['other'], 5)).toHaveLength(1);
+    await expect(restarted.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
     await expect(groupsOf(restarted)).rejects.toBeInstanceOf(SchemaOutdatedException);
     expect(await restarted.schemaState()).toMatchObject({ present: 2 });
     await migrateSqlQueue(connection);

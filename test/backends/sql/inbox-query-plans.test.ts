@@ -134,7 +134,7 @@ describeOnEachDatabase('the plans of the inbox', (driver) => {
     'read about a page of a backlog of %s',
     { tags: ['release'], timeout: 240_000 },
     async (_, columns) => {
-      const { connection, database } = await databaseAt(5, driver);
+      const { connection, database } = await databaseAt(6, driver);
       const { query } = await openProducer(connection);
       const { setUp, emptyings, analyze, modes, read } = SERVERS[database.dialect.name];
       const stages = {

@@ -7,7 +7,7 @@ import { defineJob } from '../../../lib/index.js';
 import { kinetisQueueMigrations, kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
 import { inboxAt, openProducer } from '../../features/inbox/inbox-fixture.js';
 import { isTested } from '../../support/servers.js';
-import { openBackend, openDatabase } from '../../support/sql/files.js';
+import { openBackend, openDatabase, queryOnce } from '../../support/sql/files.js';
 import { granted } from '../../support/sql/grants.js';
 import { startPgbouncer } from '../../support/sql/private-pgbouncer.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
@@ -18,7 +18,7 @@ import {
   describeWithEachDriver,
   driverNamed,
 } from '../../support/sql/servers.js';
-import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+import { databaseAt, describeOnEachDatabase, migratedDatabase } from '../../support/sql/state.js';
 import { withInbox } from '../../support/sql/own-schema.js';
 
 const Note = defineJob('Note', { schema: v.object({ text: v.string() }) });
@@ -59,37 +59,34 @@ it(
     class Migration {
       addSql(): void {}
     }
-    expect(kinetisQueueSql('postgresql').map(({ version }) => version)).toEqual([1, 2, 3]);
+    expect(kinetisQueueSql('postgresql').map(({ version }) => version)).toEqual([1, 2, 3, 6]);
     const names = (options) =>
       kinetisQueueMigrations('postgresql', Migration, options).map(({ name }) => name);
-    expect(names({ tablePrefix: 'shop_' })).toHaveLength(3);
-    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([
-      ...names({ tablePrefix: 'shop_' }),
-      expect.any(String),
-      expect.any(String),
-    ]);
+    const [first, second, third, sixth] = names({ tablePrefix: 'shop_' });
+    const ofInbox = [expect.any(String), expect.any(String)];
+    expect(names({ tablePrefix: 'shop_', inbox: true })).toEqual([first, second, third, ...ofInbox, sixth]);
     expect(() => names('shop_')).toThrow(expect.objectContaining({ code: 'INVALID_QUEUE_ARGUMENT' }));
   },
 );
 
 describeOnEachDatabase('the migration of the inbox', (driver) => {
   it('is neither pending nor applied without the option', async () => {
-    const { connection, execute } = await databaseAt(3, driver);
+    const { connection, execute } = await migratedDatabase(driver);
     const backend = await openBackend({ connection });
-    expect(await backend.schemaState()).toMatchObject({ present: 3, statements: [] });
-    expect([await backend.migrate(), await migrateSqlQueue(connection)]).toEqual([3, 3]);
+    expect(await backend.schemaState()).toMatchObject({ present: 6, statements: [] });
+    expect([await backend.migrate(), await migrateSqlQueue(connection)]).toEqual([6, 6]);
     await expect(execute('select 1 from kinetis_queue_inbox')).rejects.toThrow('kinetis_queue_inbox');
   });
 
   it('is applied with the option, and stays when a process without it migrates', async () => {
-    const { connection } = await databaseAt(3, driver);
-    expect(await (await openBackend({ connection, inbox: true })).migrate()).toBe(5);
-    expect(await migrateSqlQueue(connection)).toBe(5);
+    const { connection } = await migratedDatabase(driver);
+    expect(await (await openBackend({ connection, inbox: true })).migrate()).toBe(6);
+    expect(await migrateSqlQueue(connection)).toBe(6);
     await expectConversion(await inboxAt(connection));
   });
 
   it('is needed only with the option', async () => {
-    const { connection } = await databaseAt(3, driver);
+    const { connection } = await migratedDatabase(driver);
     const inbox = await inboxAt(connection);
     const { ended } = await (await inbox.connect([Note])).workers.start();
     expect(await ended).toMatchObject({
@@ -109,12 +106,13 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
   });
 
   it('is pending again after a schema diff has dropped its table', async () => {
-    const { connection, execute } = await databaseAt(5, driver);
+    const { connection, execute } = await databaseAt(6, driver);
     await execute('drop table kinetis_queue_inbox');
     const backend = await openBackend({ connection, inbox: true });
-    expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 5 });
+    await expect(backend.connect()).rejects.toMatchObject({ code: 'SCHEMA_OUTDATED' });
+    expect(await backend.schemaState()).toMatchObject({ present: 3, needed: 6 });
     expect(await Promise.all([backend.migrate(), migrateSqlQueue(connection, { inbox: true })])).toEqual([
-      5, 5,
+      6, 6,
     ]);
     const inbox = await inboxAt(connection);
     await expectConversion(inbox);
@@ -126,29 +124,31 @@ describeOnEachDatabase('the migration of the inbox', (driver) => {
     const inbox = await inboxAt(connection);
     const backend = await openBackend({ connection, inbox: true });
     const { statements, ...versions } = await backend.schemaState();
-    expect(versions).toEqual({ present: 4, needed: 5 });
+    expect(versions).toEqual({ present: 4, needed: 6 });
     expect(await backend.diagnose()).toContainEqual(expect.objectContaining({ level: 'problem' }));
     for (const statement of statements) await execute(statement);
     await inbox.insert({ ...note('a'), on_duplicate: 'drop' });
-    expect(await backend.schemaState()).toEqual({ present: 5, needed: 5, statements: [] });
+    expect(await backend.schemaState()).toEqual({ present: 6, needed: 6, statements: [] });
   });
 
   it('restores the column on_duplicate after a schema diff has dropped it', async () => {
     const { connection, execute } = await databaseAt(0, driver);
     await migrateSqlQueue(connection, withInbox(driver));
     await execute('alter table kinetis_queue_inbox drop column on_duplicate');
-    expect(await migrateSqlQueue(connection, { inbox: true })).toBe(5);
+    expect(await migrateSqlQueue(connection, { inbox: true })).toBe(6);
     await execute('select on_duplicate from kinetis_queue_inbox');
   });
 
   it('does nothing in the file of version 5 if that of version 4 was left out', async () => {
-    const { connection, database, execute } = await databaseAt(3, driver);
+    const { connection, database, execute } = await migratedDatabase(driver);
     for (const statement of MIGRATIONS[database.dialect.name][4].statements) await execute(statement);
-    expect(await migrateSqlQueue(connection)).toBe(3);
+    expect(await queryOnce({ connection }, 'select 1 from kinetis_queue_schema where version = 5')).toEqual(
+      [],
+    );
   });
 
   it("has the column on_duplicate after the application's own tool has run, and a worker has started", async () => {
-    const inbox = await inboxAt((await databaseAt(5, driver)).connection);
+    const inbox = await inboxAt((await databaseAt(6, driver)).connection);
     await expectConversion(inbox);
     await inbox.insert({ ...note('b'), on_duplicate: 'drop' });
     await inbox.ran(2);
@@ -179,7 +179,7 @@ describe.runIf(isTested('postgres'))('the trigger of the inbox', () => {
     const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
     onTestFinished(() => warn.mockRestore());
     const owner = { ...connection, user, password: 'secret' };
-    expect(await migrateSqlQueue(owner, { inbox: true, schema: 'public' })).toBe(5);
+    expect(await migrateSqlQueue(owner, { inbox: true, schema: 'public' })).toBe(6);
     expect(warn.mock.calls).toEqual([[expect.stringContaining('plpgsql')]]);
     await expectConversion(await inboxAt(owner));
   });

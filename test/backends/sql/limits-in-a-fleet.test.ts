@@ -8,7 +8,7 @@ import { waitFor } from '../../support/eventually.js';
 import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { driverNamed, type ServerDriver } from '../../support/sql/servers.js';
-import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+import { describeOnEachDatabase, migratedDatabase } from '../../support/sql/state.js';
 
 const QUEUES = ['mail', 'other'];
 const WAIT = { timeoutMs: 60_000, signal: new AbortController().signal, limit: 1 };
@@ -38,7 +38,7 @@ async function behindLock(database, queue: string, fetch: () => Promise<unknown>
 }
 
 async function setUp(driver: ServerDriver | null, limits: QueueLimits) {
-  const { connection, database, execute } = await databaseAt(3, driver);
+  const { connection, database, execute } = await migratedDatabase(driver);
   const open = (byQueue: Record<string, QueueLimits> = { mail: limits }) =>
     openBackend({ connection, limits: byQueue, idlePollSeconds: 60 });
   const [producer, worker] = [await open(), await open()];

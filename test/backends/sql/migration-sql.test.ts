@@ -5,6 +5,7 @@ import { kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { describeOnEachServer, newDatabase, urlOf } from '../../support/sql/servers.js';
+import { insertOfOldJob } from '../../support/sql/state.js';
 
 type Query = (sql: string) => Promise<Record<string, unknown>[]>;
 
@@ -71,6 +72,7 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
       'groups',
       'group_arrivals',
       'inbox',
+      'outcomes',
     ];
     const writer = await connect();
     await runAll(writer, ['begin', ...tables.map((table) => `delete from kinetis_queue_${table}`)]);
@@ -80,18 +82,21 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
     expect((await backend.count('mail')).ready).toBe(1);
   });
 
-  it('lets a push pass while an upgrade waits for a backup, and leaves the session as it was', async () => {
-    const { connect, query, session, backend } = await tablesAt(1);
-    const [backup, observer] = [await startBackup(await connect()), await connect()];
-    const upgrade = runAll(query, ['begin', ...all]);
-    await waitFor('a wait for the lock', async () => (await observer(server.waiting)).length > 0);
-    await backend.store([newJob()]);
-    await backup('commit');
-    await upgrade;
-    expect(await query(server.sessionState)).toEqual(session);
-    await query('commit');
-    expect(await query('select group_name from kinetis_queue_jobs')).toHaveLength(1);
-  });
+  it.each([1, 5])(
+    'lets a push pass while an upgrade from version %i waits for a backup, and leaves the session as it was',
+    async (version) => {
+      const { connect, query, session } = await tablesAt(version);
+      const [backup, observer] = [await startBackup(await connect()), await connect()];
+      const upgrade = runAll(query, ['begin', ...all]);
+      await waitFor('a wait for the lock', async () => (await observer(server.waiting)).length > 0);
+      await observer(insertOfOldJob(driver));
+      await backup('commit');
+      await upgrade;
+      expect(await query(server.sessionState)).toEqual(session);
+      await query('commit');
+      expect(await query('select group_name, claim from kinetis_queue_jobs')).toHaveLength(1);
+    },
+  );
 
   it(
     'fails behind a backup that does not end, and delays no push for long',
@@ -100,6 +105,7 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
       const { connect, query, session, backend } = await tablesAt(2);
       const backup = await startBackup(await connect());
       const { statements } = await backend.schemaState();
+      const producer = await connect();
       let outcome: unknown;
       void runAll(query, statements).then(
         () => (outcome = 'applied'),
@@ -108,7 +114,7 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
       const delays: number[] = [];
       const pushAndCheck = async (): Promise<unknown> => {
         const start = performance.now();
-        await backend.store([newJob()]);
+        await producer(insertOfOldJob(driver));
         delays.push(performance.now() - start);
         return outcome;
       };
@@ -117,7 +123,7 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
       expect(await query(server.sessionState)).toEqual(session);
       await backup('commit');
       await runAll(query, statements);
-      expect((await backend.schemaState()).present).toBe(3);
+      expect((await backend.schemaState()).present).toBe(latest);
     },
   );
 
@@ -145,7 +151,9 @@ describeOnEachServer('the SQL for migration tools', (driver) => {
       await openBackend({ ...place, tablePrefix: 'shop_', inbox: true })
     ).schemaState();
     await runAll(query, [...statements, ...statements]);
-    expect(await query(`select group_name from ${isPostgres ? '"Shop"' : schema}.shop_jobs`)).toEqual([]);
+    expect(await query(`select group_name, claim from ${isPostgres ? '"Shop"' : schema}.shop_jobs`)).toEqual(
+      [],
+    );
     expect(await query(`select on_duplicate from ${isPostgres ? '"Shop"' : schema}.shop_inbox`)).toEqual([]);
   });
 

@@ -2,7 +2,9 @@ import { chmod } from 'node:fs/promises';
 import { describe, expect, it } from 'vitest';
 import { type Permission, tryPermission } from '../../../lib/backends/sql/permissions.js';
 import { kinetisQueueSql, migrateSqlQueue } from '../../../lib/sql.js';
-import { newJob, openBackend, openDatabase } from '../../support/sql/files.js';
+import { commandLine } from '../../cli/support/command-line.js';
+import { newJob, openBackend, openDatabase, openOrm } from '../../support/sql/files.js';
+import { openServerOrm } from '../../support/sql/servers.js';
 import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
 
 const OUTDATED = { code: 'SCHEMA_OUTDATED', message: expect.stringContaining('kinetis-queue migrate') };
@@ -16,10 +18,15 @@ describeOnEachDatabase('the migration of the outcomes', (driver) => {
     const backend = await openBackend({ connection });
     await expect(backend.connect()).rejects.toMatchObject(OUTDATED);
     await expect(backend.checkTables()).rejects.toMatchObject(OUTDATED);
+    // A producer neither connects nor checks.
+    const producer = await openBackend({ connection });
+    await expect(producer.store([newJob()])).rejects.toMatchObject(OUTDATED);
+    await expect(producer.count('mail')).rejects.toMatchObject(OUTDATED);
     expect(await backend.schemaState()).toMatchObject({ present: version, needed: 6 });
 
     expect(await migrateSqlQueue(connection)).toBe(6);
     await backend.connect();
+    expect(await producer.store([newJob()])).toEqual([{ status: 'applied' }]);
     await execute('select claim from kinetis_queue_jobs');
     const { dialect, executor } = await openDatabase({ connection });
     await executor.session({ acquireTimeoutMs: 5_000 }, async (session) => {
@@ -27,6 +34,18 @@ describeOnEachDatabase('the migration of the outcomes', (driver) => {
       for (const action of ['select', 'insert', 'delete'] as const)
         await tryPermission(session, dialect, [action, 'outcomes'] satisfies Permission);
     });
+  });
+
+  it("is required for a push in a transaction of the queue's MikroORM", async () => {
+    const { connection } = await databaseAt(3, driver);
+    const orm = await (driver ? openServerOrm(driver, connection.database) : openOrm(connection.file));
+    const backend = await openBackend({ orm });
+    const push = () =>
+      orm.em.fork().transactional((transaction) => backend.store([newJob()], { transaction }));
+    await expect(backend.checkTables()).rejects.toMatchObject(OUTDATED);
+    await expect(push()).rejects.toMatchObject(OUTDATED);
+    await migrateSqlQueue(connection);
+    expect(await push()).toEqual([{ status: 'applied' }]);
   });
 
   it('may come before those of the inbox', async () => {
@@ -63,6 +82,20 @@ describeOnEachDatabase('the migration of the outcomes', (driver) => {
     await backend.store([newJob()]);
     await execute('select claim, group_name from kinetis_queue_jobs');
   });
+});
+
+describe('the CLI on tables of version 5', { tags: ['no-server'] }, () => {
+  it.each(['stats', 'job search', 'failed list', 'pause --queue=mail', 'clear --queue=mail --force'])(
+    'names the migration for `%s`',
+    async (line) => {
+      const { connection } = await databaseAt(5, null);
+      const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: connection.file };
+      const run = () => commandLine(line.split(' '), { env });
+      expect(await run()).toMatchObject({ code: 64, err: OUTDATED.message });
+      await commandLine(['migrate'], { env });
+      expect(await run()).toMatchObject({ code: 0 });
+    },
+  );
 });
 
 describe('a read-only SQLite file that another tool has migrated', { tags: ['no-server'] }, () => {

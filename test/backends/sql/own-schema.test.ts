@@ -63,7 +63,7 @@ describe.runIf(isTested('postgres'))('the schema of the tables on PostgreSQL', (
     async (parameters) => {
       const { url, query, schemas } = await emptyDatabase();
       const options = { url: url + parameters };
-      expect(await Promise.all([1, 2, 3].map(() => migrateSqlQueue(options)))).toEqual([3, 3, 3]);
+      expect(await Promise.all([1, 2, 3].map(() => migrateSqlQueue(options)))).toEqual([6, 6, 6]);
       expect(await schemas()).toEqual(['kinetis_queue']);
       expect(await query(`select from pg_class where relnamespace = 'public'::regnamespace`)).toEqual([]);
       await expectToRunJob(await connect(options));
@@ -99,7 +99,7 @@ describe.runIf(isTested('postgres'))('the schema of the tables on PostgreSQL', (
   it.each(['', '?schema=public'])('stays public if the tables are there, with "%s"', async (parameters) => {
     const { url, query, schemas } = await emptyDatabase();
     await query(kinetisQueueSql('postgresql')[0].statements.join(';'));
-    expect(await migrateSqlQueue({ url: url + parameters }, { inbox: true })).toBe(5);
+    expect(await migrateSqlQueue({ url: url + parameters }, { inbox: true })).toBe(6);
     expect(await schemas()).toEqual(['public']);
     expect(await query(`select from pg_namespace where nspname = 'kinetis_queue'`)).toEqual([]);
     await expectToRunJob(await connect({ url: url + parameters }));
@@ -180,7 +180,7 @@ describe.runIf(isTested('postgres'))('the schema of the tables on PostgreSQL', (
     };
     await query(`${await advice()}; drop schema kinetis_queue; create schema kinetis_queue`);
     await query(await advice());
-    expect(await migrate()).toBe(3);
+    expect(await migrate()).toBe(6);
     expect(await schemas()).toEqual(['kinetis_queue']);
 
     // A user who may not look into the schema must not be told to create a second set of tables.
@@ -210,7 +210,7 @@ describe.runIf(isTested('postgres'))('the schema of the tables on PostgreSQL', (
     await expect(migrateSqlQueue({ url }, { inbox: true })).rejects.toMatchObject(INVALID);
     await expect((await openBackend({ url, inbox: true })).schemaState()).rejects.toMatchObject(INVALID);
     expect(await schemas()).toEqual([]);
-    expect(await migrateSqlQueue({ url }, { inbox: true, schema: 'kinetis_queue' })).toBe(5);
+    expect(await migrateSqlQueue({ url }, { inbox: true, schema: 'kinetis_queue' })).toBe(6);
     expect(await query('select from kinetis_queue.kinetis_queue_inbox')).toEqual([]);
   });
 
@@ -247,6 +247,6 @@ describe.runIf(isTested('postgres'))('the schema of the tables on PostgreSQL', (
     const waiting = `select from pg_stat_activity where datname = current_database() and wait_event = 'advisory'`;
     await vi.waitFor(async () => expect(await query(waiting)).toHaveLength(1), 30_000);
     await query('select pg_advisory_unlock_all()');
-    expect(await migrated).toBe(3);
+    expect(await migrated).toBe(6);
   });
 });

@@ -11,7 +11,7 @@ describe('two processes on one SQLite file', () => {
     const children = [1, 2].map(() => startSqlChild(connection));
     const askBoth = (command: string) => Promise.all(children.map((child) => child.ask(command)));
     await askBoth('ready');
-    expect(await askBoth('migrate')).toEqual([3, 3]);
+    expect(await askBoth('migrate')).toEqual([6, 6]);
     const jobs = Array.from({ length: 200 }, () => newJob());
     await (await openBackend({ connection })).store(jobs);
     const first = await askBoth('take one');

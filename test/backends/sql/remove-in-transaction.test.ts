@@ -1,6 +1,6 @@
 import { Client } from 'pg';
 import { expect, it, onTestFinished } from 'vitest';
-import { isNotSetUp } from '../../../lib/contract/index.js';
+import { isForbidden } from '../../../lib/queue/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { connectionTo, describeOnEachServer, newDatabase, urlOf } from '../../support/sql/servers.js';
@@ -20,7 +20,7 @@ describeOnEachServer('a push that may not delete its own job', (driver) => {
       await client.query('begin; revoke usage on language plpgsql from public; set local role pg_monitor');
       const job = newJob({ uniqueKey: 'a'.repeat(64) });
       const isIgnored = (transaction: unknown) =>
-        backend.removeUncommitted(transaction, job).catch(isNotSetUp);
+        backend.removeUncommitted(transaction, job).catch(isForbidden);
       expect(await isIgnored(client)).toBe(true);
       // An unknown client may reorder its statements, so it gets no savepoint.
       expect(await isIgnored({ query: client.query.bind(client) })).toBe(false);

@@ -14,6 +14,7 @@ const TABLES = [
   'state_records',
   'groups',
   'group_arrivals',
+  'outcomes',
 ];
 const naming = (table: string) =>
   expect.stringMatching(new RegExp(`row-level security.* kinetis_queue_${table}\\b`));

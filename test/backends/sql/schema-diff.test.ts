@@ -57,7 +57,7 @@ describeOnEachDatabase("MikroORM's schema diff", (driver) => {
       await updateSchema(orm);
       expect(await orm.em.fork().count(Order)).toBe(0);
       expect(await backend.count('mail')).toMatchObject({ ready: 1 });
-      expect(await backend.schemaState()).toMatchObject({ present: 5, statements: [] });
+      expect(await backend.schemaState()).toMatchObject({ present: 6, statements: [] });
       expect(await unprotected.schema.getUpdateSchemaSQL()).toMatch(/drop table .*_jobs/);
     },
   );

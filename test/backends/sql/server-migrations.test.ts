@@ -77,7 +77,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
 
   it('make this schema', async () => {
     const orm = await openServerOrm(driver, await newDatabase(driver));
-    expect(await migrateSqlQueue(orm, likeTheFiles)).toBe(5);
+    expect(await migrateSqlQueue(orm, likeTheFiles)).toBe(6);
     expect(await schemaLines(orm, dialect)).toMatchSnapshot();
   });
 
@@ -85,7 +85,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     const database = await newDatabase(driver);
     const orms = await Promise.all([1, 2, 3].map(() => openServerOrm(driver, database)));
     const versions = await Promise.all(orms.map((orm) => migrateSqlQueue(orm, likeTheFiles)));
-    expect(versions).toEqual([5, 5, 5]);
+    expect(versions).toEqual([6, 6, 6]);
     const orm = await openServerOrm(driver, database);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(await migratedOrm(), dialect));
   });
@@ -106,7 +106,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     });
     await orm.migrator.up();
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
-    expect(await migrateSqlQueue(orm)).toBe(5);
+    expect(await migrateSqlQueue(orm)).toBe(6);
     expect(await pendingMigrations(orm)).toEqual([]);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
   });
@@ -137,7 +137,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     for (const { statements } of kinetisQueueSql(dialect, { inbox: true })) {
       for (const statement of statements) await orm.em.getConnection().execute(statement);
     }
-    expect(await migrateSqlQueue(orm)).toBe(5);
+    expect(await migrateSqlQueue(orm)).toBe(6);
     expect((await backend.count('mail')).ready).toBe(1);
     expect(await schemaLines(orm, dialect)).toEqual(before);
   });

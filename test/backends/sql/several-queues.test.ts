@@ -5,7 +5,7 @@ import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { describeOnEachServer, driverNamed } from '../../support/sql/servers.js';
-import { CLAIM, databaseAt, describeOnEachDatabase, write } from '../../support/sql/state.js';
+import { CLAIM, describeOnEachDatabase, migratedDatabase, write } from '../../support/sql/state.js';
 import { countingWire, countRequests } from '../../support/sql/wire.js';
 import { stopTimers } from '../../support/time.js';
 
@@ -27,7 +27,7 @@ function stopClock(): (ms: number) => void {
 describeOnEachDatabase('a reserve of several queues', (driver) => {
   /** `next()` acks the previous batch and reserves in the same tick, as a busy worker does. */
   async function opened() {
-    const { connection, execute } = await databaseAt(3, driver);
+    const { connection, execute } = await migratedDatabase(driver);
     const [backend, other] = await Promise.all([openBackend({ connection }), openBackend({ connection })]);
     await backend.connect();
     let running: readonly ReservedItem[] = [];
@@ -179,7 +179,7 @@ describe.runIf(isTested('postgres'))('a busy worker on PostgreSQL', () => {
 
 describeOnEachDatabase('idlePollSeconds', (driver) => {
   it('is how long an idle worker waits', async () => {
-    const { connection } = await databaseAt(3, driver);
+    const { connection } = await migratedDatabase(driver);
     const backend = await openBackend({ connection, idlePollSeconds: 30, notify: false });
     await backend.reserve(QUEUES, 1);
     stopTimers();
@@ -203,7 +203,7 @@ describeOnEachDatabase('a large push of similar jobs', (driver) => {
     );
 
   it('keeps their order, headers and bodies', async () => {
-    const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
+    const backend = await openBackend({ connection: (await migratedDatabase(driver)).connection });
     const jobs = similar(0);
     expect(await backend.store(jobs)).toEqual(jobs.map(() => ({ status: 'applied' })));
     expect(await backend.reserve([fields.queue], 200)).toMatchObject(
@@ -212,7 +212,7 @@ describeOnEachDatabase('a large push of similar jobs', (driver) => {
   });
 
   it('delays all of them', async () => {
-    const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
+    const backend = await openBackend({ connection: (await migratedDatabase(driver)).connection });
     const jobs = similar(3_600);
     await backend.store(jobs);
     expect(await backend.count(fields.queue)).toMatchObject({ ready: 0, delayed: jobs.length });

@@ -5,7 +5,13 @@ import { migrateSqlQueue } from '../../../lib/sql.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { newJob, openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { newDatabase, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
-import { databaseAt, describeOnEachDatabase, KIND, write } from '../../support/sql/state.js';
+import {
+  databaseAt,
+  describeOnEachDatabase,
+  KIND,
+  migratedDatabase,
+  write,
+} from '../../support/sql/state.js';
 
 const KEY = 'a'.repeat(64);
 const HOUR = { delaySeconds: 3_600 };
@@ -22,7 +28,7 @@ async function openShop(driver: ServerDriver | null) {
 
 describeOnEachDatabase('single jobs', (driver) => {
   it('are found, rescheduled and cleared', async () => {
-    const backend = await openBackend({ connection: (await databaseAt(3, driver)).connection });
+    const backend = await openBackend({ connection: (await migratedDatabase(driver)).connection });
     const job = newJob({ uniqueKey: KEY });
     await backend.store([job]);
     expect(await backend.rescheduleJob('mail', job.id, HOUR)).toBe(true);
@@ -56,7 +62,7 @@ describeOnEachDatabase('single jobs', (driver) => {
   });
 
   it('wake a waiting worker when they are rescheduled for now', async () => {
-    const { connection } = await databaseAt(3, driver);
+    const { connection } = await migratedDatabase(driver);
     const backend = await openBackend({ connection, idlePollSeconds: 600 });
     const job = newJob(HOUR);
     await backend.store([job]);

@@ -12,7 +12,7 @@ const FILES = readdirSync('migrations/postgresql').map((file) =>
   readFileSync(`migrations/postgresql/${file}`, 'utf8'),
 );
 /** The files of the schema versions, which leave the tables open. */
-const WITHOUT_REVOCATION = FILES.slice(0, 5).join('\n');
+const WITHOUT_REVOCATION = FILES.slice(0, -1).join('\n');
 const INBOX = { inbox: true, schema: 'public' };
 
 /** The tables, sequences and functions on which one of the two roles has any permission. */
@@ -94,7 +94,7 @@ describe.runIf(isTested('postgres'))("Supabase's roles", () => {
     expect(await grantProblems()).toHaveLength(1);
     expect((await (await openBackend({ url })).schemaState()).statements).toHaveLength(1);
 
-    expect(await migrateSqlQueue({ url })).toBe(5);
+    expect(await migrateSqlQueue({ url })).toBe(6);
 
     expect(await reachable()).toEqual([]);
     expect(await grantProblems()).toEqual([]);
@@ -122,7 +122,7 @@ describe.runIf(isTested('postgres'))("Supabase's roles", () => {
     await query(`${WITHOUT_REVOCATION}; grant select on all tables in schema public to deployer`);
     const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
     onTestFinished(() => warn.mockRestore());
-    expect(await migrateSqlQueue({ url: urlOf('deployer', database) })).toBe(5);
+    expect(await migrateSqlQueue({ url: urlOf('deployer', database) })).toBe(6);
     expect(warn.mock.calls).toEqual([[expect.stringContaining('anon')]]);
   });
 });

@@ -70,7 +70,7 @@ export const simulationMutants: SourceMutants = {
   'a keyed push takes a failed read for a free key': {
     patches: patch(
       'keys/keyed-pushes',
-      'if (!isNotSetUp(error)) this.#continueWithoutRecords(entries, error);',
+      'if (!isForbidden(error)) this.#continueWithoutRecords(entries, error);',
       '',
     ),
     caughtBy: { simulation: 'duplicate-accepted', stories: '^keyedParked/dropUntracked' },

@@ -289,14 +289,6 @@ describe('a worker', () => {
     expect(await fixture.worker().run()).toMatchObject({ exitCode: 64, error: { code: 'SCHEMA_OUTDATED' } });
   });
 
-  it('runs plain jobs without those tables, and without a warning', async () => {
-    const { fixture, store } = await open({ track: false });
-    store.fault = outdated;
-    await fixture.push('plain');
-    expect(await fixture.worker({ maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });
-    expect(fixture.lines.filter(({ level }) => level === 'warn')).toEqual([]);
-  });
-
   it('requeues a tracked job if it has no state store', async () => {
     const { servers, push } = await open();
     await push();

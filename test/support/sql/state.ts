@@ -45,8 +45,18 @@ export function describeOnEachDatabase(title: string, suite: (driver: ServerDriv
   describeOnEachServer(title, suite);
 }
 
-/** Creates a database with the tables of that version. It is removed when the test ends. */
-export async function databaseAt(version: number, driver: ServerDriver | null, how = '') {
+/** Creates a database with the tables that every connection needs. It is removed when the test ends. */
+export function migratedDatabase(driver: ServerDriver | null, how = '') {
+  return databaseAt(Infinity, driver, how, { inbox: false });
+}
+
+/** The same with the tables of that version, including those of the inbox. */
+export async function databaseAt(
+  version: number,
+  driver: ServerDriver | null,
+  how = '',
+  options = { inbox: true },
+) {
   const connection: SqlConnectionOptions =
     driver === null
       ? { driver: 'sqlite', file: await temporaryFile() }
@@ -55,8 +65,18 @@ export async function databaseAt(version: number, driver: ServerDriver | null, h
   const database = await openDatabase({ connection });
   const execute = (sql: string) =>
     database.executor.session({ acquireTimeoutMs: 45_000 }, (session) => session.run(sql));
-  for (const { statements } of kinetisQueueSql(database.dialect.name, { inbox: true }).slice(0, version)) {
+  for (const { statements } of kinetisQueueSql(database.dialect.name, options).slice(0, version)) {
     for (const statement of statements) await execute(statement);
   }
   return { connection, database, execute };
+}
+
+/** Returns a statement that pushes a job to the queue `mail`, as a release does that can use older tables. */
+export function insertOfOldJob(driver: ServerDriver | null): string {
+  const { id, body } = newJob();
+  const rank = driver === null || driver.name === 'postgresql' ? 'rank' : '`rank`';
+  return (
+    `insert into kinetis_queue_jobs (id, queue, state, due_at, ${rank}, v, serial, attempts, deferrals, grace_rounds, priority, ` +
+    `stored_at, body) values ('${id}', 'mail', 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, '${body}')`
+  );
 }

@@ -25,8 +25,8 @@ import { PostgresqlInspector } from './postgresql.js';
 import { SqliteInspector } from './sqlite.js';
 
 const JOB_TABLES: readonly Table[] = ['jobs', 'failed_jobs', 'paused_queues'];
-/** These may be missing or forbidden, but a lock on them is reported. */
-const OTHER_TABLES: readonly Table[] = ['state_records', 'groups', 'group_arrivals', 'schema'];
+/** These may be forbidden, but a lock on them is reported. */
+const OTHER_TABLES: readonly Table[] = ['state_records', 'outcomes', 'groups', 'group_arrivals', 'schema'];
 
 const PUSH: Permission = ['insert', 'jobs'];
 /** Of the documented roles, only those that run jobs have it. */
@@ -39,6 +39,8 @@ const WRITES: readonly Permission[] = [
   ['insert', 'state_records'],
   ['update', 'state_records'],
   ['delete', 'state_records'],
+  ['insert', 'outcomes'],
+  ['delete', 'outcomes'],
   ['update', 'groups'],
   ['insert', 'group_arrivals'],
   ['update', 'inbox'],
@@ -102,6 +104,7 @@ class ServerCheck {
     if (use.holdsJobs && use.hasLimits) this.#required.push('groups', 'group_arrivals');
     if (use.holdsJobs && use.hasInbox) this.#required.push('inbox');
     if (use.holdsState) this.#required.push('state_records');
+    if (use.holdsJobs && use.holdsState) this.#required.push('outcomes');
     this.#tables = new Set([...this.#required, ...(use.holdsJobs ? OTHER_TABLES : [])]);
   }
 
@@ -183,9 +186,9 @@ class ServerCheck {
   async #canDoWithout(permission: Permission, error: unknown): Promise<boolean> {
     const [action, table] = permission;
     if (this.#required.includes(table)) return false;
-    if (!failedAs(error, 'locked')) return failedAs(error, 'schema', 'forbidden', 'invalid');
+    if (!failedAs(error, 'locked')) return failedAs(error, 'forbidden', 'invalid');
     // Any queue may have an override, so its checks read the schema's version and the tables of groups.
-    if (action === 'select' && table !== 'state_records') return false;
+    if (action === 'select' && table !== 'state_records' && table !== 'outcomes') return false;
     this.#lockOnOtherTable ??= { ...(await this.#lockOn(permission)), isOnTable: true };
     return true;
   }

@@ -14,7 +14,7 @@ import { decodeStoredBody, foundJobOf, JOB_STATES, standingOf } from '../job-row
 import { decodeGroup, numberOrNull, textOrNull } from './group-row.js';
 
 // The operations on the jobs of a queue that may have grouped jobs. Each uses the columns of groups only after it has found
-// such a job, so that all of them work on tables of version 1.
+// such a job, so that plain jobs need no permission for those columns.
 
 export async function hasGroupedJobs(
   session: SqlSession,

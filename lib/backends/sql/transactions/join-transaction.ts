@@ -215,6 +215,7 @@ async function runJoined<T>(
     const location = await (isOwnOrm ? locateForOwnOrm : locate)(client, dialect, checked.id, true);
     if (location === null) throw wrongDatabase(dialect, checked.id, isOwnOrm);
     hasJoined.add(dialect);
+    if (client.schemaCheck.hasFailed) await checkSchemaAgain(client, dialect, checked);
     const qualified = qualifierOf(dialect.tables.prefix, location?.schema ?? null);
     const result = await work(sessionOf(checked.statements, qualified), dialect, {
       server: checked.id,
@@ -242,6 +243,21 @@ async function runJoined<T>(
     void client.searchAgainAfter(failure);
     throw failure;
   }
+}
+
+/** The tables were outdated at the last check, and may have been migrated since. */
+async function checkSchemaAgain(
+  client: SqlClient,
+  dialect: SqlDialect,
+  checked: CheckedSession,
+): Promise<void> {
+  // On SQLite, the transaction may hold the only connection. On a server, its user may not be allowed to read the version.
+  if (dialect.name === 'sqlite')
+    return client.schemaCheck.run(
+      sessionOf(checked.statements, (sql) => sql),
+      dialect,
+    );
+  return onSecondConnection(client.session(async () => undefined));
 }
 
 /** Waits for a read on a connection of the queue, while the caller holds another. */

@@ -31,6 +31,8 @@ export async function readInside<T>(
   try {
     return await joinTransaction(client, transaction, async (session, _, caller) => {
       isReading = caller === undefined || (await caller.canRead(table));
+      // This transaction may be the first use of the connection.
+      if (isReading && dialect.mayLackColumns) await dialect.addJobColumns?.(session);
       return isReading ? { result: await read(session, dialect) } : null;
     });
   } catch (error) {

@@ -1,15 +1,15 @@
 import Database from 'better-sqlite3';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { SchemaOutdatedException, TransactionRequiredException } from '../../../../lib/contract/index.js';
+import { TransactionRequiredException } from '../../../../lib/contract/index.js';
 import { SETTLEMENTS } from '../../../support/backends/jobs.js';
 import { DEADLINE_MS } from '../../../support/eventually.js';
 import { isTested } from '../../../support/servers.js';
 import { migrated, newJob, openBackend } from '../../../support/sql/files.js';
 import {
   CLAIM,
-  databaseAt,
   describeOnEachDatabase,
   KIND,
+  migratedDatabase,
   namesOf,
   trackedJob,
   write,
@@ -20,8 +20,8 @@ const SESSION = { acquireTimeoutMs: DEADLINE_MS };
 
 describeOnEachDatabase('a commit', (driver) => {
   /** Two jobs are reserved, and one is ready. */
-  async function open(version = 3) {
-    const { connection, database } = await databaseAt(version, driver);
+  async function open() {
+    const { connection, database } = await migratedDatabase(driver);
     const backend = await openBackend({ connection, ...SESSION });
     await backend.store([newJob(), newJob(), newJob()]);
     const [one, other] = (await backend.reserve(['mail'], 2)).map(({ receipt }) => receipt);
@@ -39,19 +39,6 @@ describeOnEachDatabase('a commit', (driver) => {
     };
   }
 
-  it('throws without the table of records, and stops no plain job', async () => {
-    const { backend, one, other, reserve } = await open(1);
-    const results = await Promise.all([
-      backend.commit(trackedJob()).catch((error) => error),
-      backend.commit({ writes: [write('a', null)], settle: one }).catch((error) => error),
-      backend.settle([SETTLEMENTS.ack(other)]),
-      reserve(),
-    ]);
-    const outdated = expect.any(SchemaOutdatedException);
-    expect(results).toEqual([outdated, outdated, [APPLIED], [expect.anything()]]);
-    expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 2 });
-  });
-
   it('does not ack a delivery that a plain ack of its tick ends too', async () => {
     const { backend, one, reserve } = await open();
     const [committed, [settled]] = await Promise.all([
@@ -63,15 +50,6 @@ describeOnEachDatabase('a commit', (driver) => {
   });
 
   if (driver === null) return;
-
-  it('does not fail with a commit of its tick that needs newer tables', async () => {
-    const { backend } = await open(2);
-    const grouped = backend
-      .commit({ writes: [], store: [{ ...newJob(), group: 'g' }] })
-      .catch((error) => error);
-    expect(await backend.commit(trackedJob())).toMatchObject(APPLIED);
-    expect(await grouped).toBeInstanceOf(SchemaOutdatedException);
-  });
 
   it('waits alone for a locked record', async () => {
     const { backend, one, other, reserve, during } = await open();
@@ -147,7 +125,7 @@ describe.runIf(isTested('sqlite'))('a commit on SQLite', () => {
   });
 
   it('has no transaction open while the caller of an earlier request goes on', async () => {
-    const { connection } = await databaseAt(3, null);
+    const { connection } = await migratedDatabase(null);
     // With `full`, each batch has a turn of the event loop to itself anyway.
     const backend = await openBackend({ connection, synchronous: 'normal' });
     await backend.connect();

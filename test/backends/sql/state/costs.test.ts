@@ -14,9 +14,9 @@ import { SqlStateStore } from '../../../../lib/backends/sql/state/sql-state-stor
 import { newJob, openBackend, openOrm } from '../../../support/sql/files.js';
 import {
   CLAIM,
-  databaseAt,
   describeOnEachDatabase,
   KIND,
+  migratedDatabase,
   namesOf,
   trackedJob,
   write,
@@ -87,7 +87,7 @@ async function pollIdly(store: SqlStateStore): Promise<void> {
 
 describeOnEachDatabase('the cost of the state store', (driver) => {
   it('does not grow with the records that a call does not concern', async () => {
-    const { connection, database, execute } = await databaseAt(3, driver);
+    const { connection, database, execute } = await migratedDatabase(driver);
     const plain = (await openBackend({ connection })).stateStore();
     // Schedules are listed by name alone, so they all have the same position.
     const put = { due: LATER, expires: LATER, listed: { group: 'g', position: 0 } };
@@ -135,7 +135,7 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
   it.runIf(driver?.name === 'postgresql')(
     'is one statement for a commit, which reads no backlog',
     async () => {
-      const { connection, database, execute } = await databaseAt(3, driver);
+      const { connection, database, execute } = await migratedDatabase(driver);
       const backend = await openBackend({ connection });
       const tracked = namesOf(RECORDS).map((uniqueKey) => trackedJob({ uniqueKey }));
       await backend.commit({
@@ -181,7 +181,7 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
   );
 
   it.runIf(driver !== null)('is a few statements for a batch, and no write for an idle poll', async () => {
-    const costOf = measuredStore((await databaseAt(3, driver)).database);
+    const costOf = measuredStore((await migratedDatabase(driver)).database);
     const names = namesOf(100);
     const costs = [
       await costOf((store) =>
@@ -200,7 +200,9 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
   });
 
   it('is shared by lists at the same time, which return the same pages as alone', async () => {
-    const store = (await openBackend({ connection: (await databaseAt(3, driver)).connection })).stateStore();
+    const store = (
+      await openBackend({ connection: (await migratedDatabase(driver)).connection })
+    ).stateStore();
     const groups = namesOf(10);
     const fill = (group: string, length: number) =>
       store.write(
@@ -221,7 +223,7 @@ describeOnEachDatabase('the cost of the state store', (driver) => {
   });
 
   it.runIf(driver === null)('includes no write lock for an idle poll', async () => {
-    const { connection } = await databaseAt(3, null);
+    const { connection } = await migratedDatabase(null);
     const store = (await openBackend({ connection })).stateStore();
     await store.write([
       write('a', null, { due: LATER, expires: LATER, listed: { group: 'other', position: 0 } }),

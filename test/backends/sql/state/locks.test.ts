@@ -5,7 +5,7 @@ import type { SqlOptions, SqlServerConnectionOptions } from '../../../../lib/sql
 import { DEADLINE_MS } from '../../../support/eventually.js';
 import { newJob, openBackend } from '../../../support/sql/files.js';
 import { describeOnEachServer, openServerOrm } from '../../../support/sql/servers.js';
-import { databaseAt, KIND, namesOf, statusesOf, write } from '../../../support/sql/state.js';
+import { KIND, migratedDatabase, namesOf, statusesOf, write } from '../../../support/sql/state.js';
 import { sqlRequests } from '../../../support/sql/requests.js';
 import { TcpProxy } from '../../../support/network/tcp-proxy.js';
 
@@ -14,7 +14,7 @@ const LISTED = { group: 'g', position: 0 };
 
 describeOnEachServer('the state store', (driver) => {
   async function open(options: SqlOptions = {}, how = '') {
-    const created = await databaseAt(3, driver, how);
+    const created = await migratedDatabase(driver, how);
     const connection = created.connection as SqlServerConnectionOptions;
     const backend = await openBackend({ connection, acquireTimeoutMs: DEADLINE_MS, ...options });
     const orm = await openServerOrm(driver, connection.database ?? '');

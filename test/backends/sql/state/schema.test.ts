@@ -4,9 +4,17 @@ import { SchemaOutdatedException } from '../../../../lib/contract/index.js';
 import { getQueueToken, KinetisQueueModule } from '../../../../lib/index.js';
 import type { Queue } from '../../../../lib/api/index.js';
 import { migrateSqlQueue, sql } from '../../../../lib/sql.js';
-import { newJob, openBackend } from '../../../support/sql/files.js';
+import { openBackend } from '../../../support/sql/files.js';
 import { newDatabase, openServerOrm } from '../../../support/sql/servers.js';
-import { databaseAt, describeOnEachDatabase, KIND, statusesOf, write } from '../../../support/sql/state.js';
+import {
+  databaseAt,
+  describeOnEachDatabase,
+  insertOfOldJob,
+  KIND,
+  migratedDatabase,
+  statusesOf,
+  write,
+} from '../../../support/sql/state.js';
 
 async function expectOutdated(call: Promise<unknown>, flags = ''): Promise<void> {
   await expect(call).rejects.toBeInstanceOf(SchemaOutdatedException);
@@ -15,14 +23,14 @@ async function expectOutdated(call: Promise<unknown>, flags = ''): Promise<void>
 
 describeOnEachDatabase('the migration of the state store', (driver) => {
   it('is required, and keeps the jobs', async () => {
-    const { connection } = await databaseAt(1, driver);
+    const { connection, execute } = await databaseAt(1, driver);
     const backend = await openBackend({ connection });
     const problems = async () => (await backend.diagnose()).filter(({ level }) => level === 'problem');
-    await backend.store([newJob()]);
+    await execute(insertOfOldJob(driver));
     await expectOutdated(backend.connect());
 
     const store = backend.stateStore();
-    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 3 });
+    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 6 });
     expect(await problems()).toMatchObject([{ topic: 'schema' }]);
     await expectOutdated(store.connect());
     await expectOutdated(store.read(KIND, ['a']));
@@ -33,7 +41,7 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
     await expectOutdated(store.trim(KIND, 'g', { keep: 1, limit: 1 }));
     await expectOutdated(store.removeExpired(1));
 
-    expect(await backend.migrate()).toBe(3);
+    expect(await backend.migrate()).toBe(6);
     await backend.connect();
     expect(await problems()).toEqual([]);
     expect(await statusesOf(store, [write('a', null)])).toEqual(['applied']);
@@ -42,7 +50,7 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
 
   it('is needed by a database that only another connection names as its store', async () => {
     const { connection } = await databaseAt(1, driver);
-    const jobs = sql({ connection: (await databaseAt(3, null)).connection, stateStore: 'db' });
+    const jobs = sql({ connection: (await migratedDatabase(null)).connection, stateStore: 'db' });
     const imports = [KinetisQueueModule.forRoot({ connections: { default: jobs, db: sql({ connection }) } })];
     const app = await Test.createTestingModule({ imports }).compile();
     onTestFinished(() => app.close());
@@ -53,14 +61,14 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
   });
 
   it('is pending again after a schema diff has dropped its table', async () => {
-    const { connection, execute } = await databaseAt(3, driver);
+    const { connection, execute } = await migratedDatabase(driver);
     await execute('drop table kinetis_queue_state_records');
     const backend = await openBackend({ connection });
     await backend.connect();
     const store = backend.stateStore();
     await expectOutdated(store.connect());
-    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 3 });
-    expect(await migrateSqlQueue(connection)).toBe(3);
+    expect(await backend.schemaState()).toMatchObject({ present: 1, needed: 6 });
+    expect(await migrateSqlQueue(connection)).toBe(6);
     await store.connect();
   });
 

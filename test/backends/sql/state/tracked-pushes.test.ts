@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { Commit } from '../../../../lib/contract/index.js';
 import { DEADLINE_MS } from '../../../support/eventually.js';
 import { openBackend } from '../../../support/sql/files.js';
-import { CLAIM, databaseAt, describeOnEachDatabase, trackedJob } from '../../../support/sql/state.js';
+import { CLAIM, describeOnEachDatabase, migratedDatabase, trackedJob } from '../../../support/sql/state.js';
 
 const [APPLIED, CONFLICT] = [{ status: 'applied' }, { status: 'conflict' }];
 
@@ -15,7 +15,7 @@ function withPut(push: Commit, put: object): Commit {
 
 describeOnEachDatabase('tracked pushes without options', (driver) => {
   async function open() {
-    const { connection, database } = await databaseAt(3, driver);
+    const { connection, database } = await migratedDatabase(driver);
     const backend = await openBackend({ connection, acquireTimeoutMs: DEADLINE_MS });
     const session = <T>(work: Parameters<typeof database.executor.session<T>>[1]) =>
       database.executor.session({ acquireTimeoutMs: DEADLINE_MS }, work);

@@ -127,7 +127,7 @@ where failed.queue = paused.queue and 1 = 0;
 select count(*) as jobs from kinetis_queue_jobs ready where ready.queue = :queue and ready.state = 0 and ready.rank < 0;
 
 -- name: findJob
--- Returns the rows of one job, also of a grouped one. It needs no column of version 3.
+-- Returns the rows of one job, also of a grouped one.
 -- SQLite would scan the table if it was nearly empty at the last `analyze`.
 select @include listedColumns, jobs.body, seq, due_at, state, token, kinetis_now() as now
 from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
@@ -187,7 +187,7 @@ where seq in (
 order by seq;
 
 -- name: newestReady
--- Returns a page of a queue's ready jobs, newest first, also of grouped ones. It needs no column of version 3.
+-- Returns a page of a queue's ready jobs, newest first, also of grouped ones.
 -- Only a page of the usual rank is read. No index has the other jobs in this order, so they cost as much as a count.
 select @include listedColumns, body, jobs.seq, due_at, state, token, stored_at, kinetis_now() as now
 from (
@@ -334,7 +334,7 @@ where kinetis_is_given(id) /*if postgresql: for update skip locked */;
 delete from kinetis_queue_jobs where kinetis_seq_is_given();
 
 -- name: clearGiven
--- Deletes those of the jobs that still wait, with or without a group. It needs no column of version 3.
+-- Deletes those of the jobs that still wait, with or without a group.
 -- state: 0 (ready), 1 (delayed) or -1 (both). A job that is due counts as ready.
 delete /*if mysql: kinetis_queue_jobs */ from kinetis_queue_jobs /*if mysql: force index (primary) */
 where
