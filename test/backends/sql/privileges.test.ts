@@ -168,12 +168,12 @@ describeOnEachServer('a producer with the grants of docs/backends/sql.md', (driv
 
 describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
   it('let the migrator make the tables, and look again', async () => {
-    expect((await granted(driver)).versions).toEqual([3, 3]);
+    expect((await granted(driver)).versions).toEqual([6, 6]);
   });
 
   it('let a worker migrate at every start, as long as no migration is pending', async () => {
     const { backendOf, connectionOf, undoMigration } = await granted(driver);
-    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(3);
+    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(6);
     await undoMigration();
     const backend = await backendOf('worker');
     await expect(backend.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
@@ -222,6 +222,26 @@ describeOnEachServer('the grants of docs/backends/sql.md', (driver) => {
     expect((await store.claimDue(KIND, { limit: 5, leaseMs: 1 })).records).toHaveLength(1);
     expect(await store.removeExpired(5)).toBe(1);
     expect(await store.trim(KIND, 'g', { keep: 0, limit: 5 })).toBe(1);
+  });
+
+  it('cover the outcomes of tracked jobs, and doctor names what a user lacks', async () => {
+    const { backendOf, grant, family } = await granted(driver);
+    await grant(`${family} state`);
+    const lacksOf = async (role): Promise<string[]> => {
+      const backend = await backendOf(role);
+      backend.stateStore();
+      const messages = (await backend.diagnose()).map(({ message }) => message);
+      return messages.flatMap(
+        (message) => /([a-z, ]+) on kinetis_queue_outcomes/.exec(message)?.[1].trim() ?? [],
+      );
+    };
+    expect(await lacksOf('worker')).toEqual([]);
+    expect(await lacksOf('operator')).toEqual([]);
+    expect(await lacksOf('reader')).toEqual(['insert, delete', 'delete']);
+    await grant(`${family} groups`);
+    expect(await lacksOf('pusher')).toEqual(['select, insert, delete', 'select', 'delete']);
+    for (const block of ['read jobs', 'change jobs']) await grant(block);
+    expect(await lacksOf('pusher')).toEqual(['insert']);
   });
 
   it('let each role use limits and groups, which plain jobs need no grant for', async () => {
