@@ -13,7 +13,8 @@ interface UpgradeStep {
 }
 
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
-  { step: 'Migrate SQL tables that still have version 1 or 2.' },
+  { step: 'Migrate SQL tables to version 6, and grant the permissions on the table of outcomes.' },
+  { step: "Add the table of outcomes to an ORM's list of the queue's tables." },
   { step: 'Remove the type argument of RedisOptions<PasswordFunction> and SqlOptions<PasswordFunction>.' },
   {
     step: 'Pass the prefix of the migrations as { tablePrefix }.',
