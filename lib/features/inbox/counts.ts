@@ -7,11 +7,11 @@ import {
   type InboxTable,
   inboxTableOf,
   isName,
-  isNotSetUp,
   type QueueBackend,
+  SchemaOutdatedException,
 } from '../../contract/index.js';
 import { formatAge, formatCount } from '../../internal/format.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { isForbidden, type QueueConnection } from '../../queue/index.js';
 import { outboxOf } from '../outbox/index.js';
 
 type RowCounts = Omit<InboxCounts, 'queue' | 'oldestSeconds'> & { readonly oldestSeconds: number | null };
@@ -98,4 +98,9 @@ export function failedRowsNote({ connection }: InboxStatus, shownConnection: str
   return connection === shownConnection
     ? ''
     : `; for failed rows, see the failed jobs of --connection=${connection}`;
+}
+
+/** An application without the inbox lacks its table, or the permission to read it. */
+function isNotSetUp(error: unknown): boolean {
+  return error instanceof SchemaOutdatedException || isForbidden(error);
 }

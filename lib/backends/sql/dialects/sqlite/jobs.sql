@@ -26,7 +26,6 @@ select id from kinetis_queue_jobs where id in (select value from json_each(:give
 -- name: probe
 -- Checks, without the write lock, whether each queue has work. Result: queue, ready, due, grouped, paused (0 or 1).
 -- given: the queues as JSON. grouped: a job of a group is ready or due, or the queue has an override.
--- It needs no table or column of version 3.
 select
   wanted.value as queue,
   exists (select 1 from kinetis_queue_jobs where queue = wanted.value and state = 0) as ready,
