@@ -12,7 +12,10 @@ const TABLE_BYTES = {
 const rowsIn = (
   prefix,
 ) => `select (select count(*) from ${prefix}jobs) as jobs, (select count(*) from ${prefix}failed_jobs) as failed,
-  (select count(*) from ${prefix}state_records) as records`;
+  (select count(*) from ${prefix}state_records) + (select count(*) from ${prefix}outcomes) as records`;
+
+/** The outcomes of lazy jobs count as records of this kind. */
+const OUTCOME = 'outcome';
 
 const kindsIn = (prefix) => `select kind, count(*) as records from ${prefix}state_records group by kind`;
 
@@ -30,9 +33,10 @@ function sqlStorage({ query }, backend) {
     },
     /** How many records of each kind the state store has. */
     async kinds() {
-      return Object.fromEntries(
-        (await query(kindsIn(prefix))).map(({ kind, records }) => [String(kind), Number(records)]),
-      );
+      const [outcomes] = await query(`select count(*) as records from ${prefix}outcomes`);
+      const rows = [...(await query(kindsIn(prefix))), { ...outcomes, kind: OUTCOME }];
+      const counts = rows.map(({ kind, records }) => [String(kind), Number(records)]);
+      return Object.fromEntries(counts.filter(([, records]) => records > 0));
     },
     /** What is left when every job is done. */
     atRest: 0,
@@ -49,6 +53,9 @@ for _, key in ipairs(KEYS) do
 end
 return sum`;
 
+const holdsOutcomes = (key) => key.endsWith(':outcomes') || key.endsWith(':outcome-times');
+const isState = (key) => key.startsWith(`${PREFIX}:state:`) || holdsOutcomes(key);
+
 function redisStorage({ admin: client }) {
   return {
     options: { prefix: PREFIX },
@@ -58,7 +65,6 @@ function redisStorage({ admin: client }) {
     async stored() {
       const own = await client.keys('*');
       const members = (some) => client.eval(COUNT_MEMBERS, some.length, ...some);
-      const isState = (key) => key.startsWith(`${PREFIX}:state:`);
       // The limits of a queue are a few fields that belong to no job.
       const items = await members(own.filter((key) => !isState(key) && !key.endsWith(':limits')));
       // This includes the entries of their indexes.
@@ -66,13 +72,13 @@ function redisStorage({ admin: client }) {
       const sizes = await Promise.all(own.map((key) => client.memory('USAGE', key)));
       return { items, records, bytes: sizes.reduce((sum, size) => sum + (size ?? 0), 0) };
     },
-    // A record and its entries in the indexes all begin with its kind, and end with its name.
+    // A record and its entries in the indexes all begin with its kind, and end with its name. An outcome has only its id.
     async kinds() {
       const names = new Map();
-      for (const key of await client.keys(`${PREFIX}:state:*`)) {
+      for (const key of (await client.keys('*')).filter(isState)) {
         const isHash = (await client.type(key)) === 'hash';
         for (const member of await (isHash ? client.hkeys(key) : client.zrange(key, 0, -1))) {
-          const [kind, ...rest] = member.split('\t');
+          const [kind, ...rest] = holdsOutcomes(key) ? [OUTCOME, member] : member.split('\t');
           names.set(kind, (names.get(kind) ?? new Set()).add(rest.at(-1)));
         }
       }
