@@ -16,8 +16,9 @@ export const clockMutants: SourceMutants = {
       NO_SHORTCUT,
       {
         file: 'lib/backends/redis/scripts/parts/lease.lua',
-        find: 'local token = ARGV[3]',
-        replace: "local token, clock_here = string.match(ARGV[3], '(.*)@(.*)')\nnow = tonumber(clock_here)",
+        find: "local token, claim = ARGV[3], ARGV.claim or '0'",
+        replace:
+          "local claim, token, clock_here = ARGV.claim or '0', string.match(ARGV[3], '(.*)@(.*)')\nnow = tonumber(clock_here)",
       },
       {
         file: 'lib/backends/redis/reserves.ts',
@@ -43,8 +44,8 @@ export const clockMutants: SourceMutants = {
       statementsIn('mysql/jobs')('reserve', 'due_at = kinetis_now() + round(', 'due_at = :now + round('),
       {
         file: 'lib/backends/sql/dialects/mysql.dialect.ts',
-        find: 'seqsOf(rows), token, leaseSeconds }',
-        replace: 'seqsOf(rows), token, leaseSeconds, now: Date.now() }',
+        find: 'seqsOf(rows), token, leaseSeconds,',
+        replace: 'seqsOf(rows), token, leaseSeconds, now: Date.now(),',
       },
     ],
     caughtBy: caughtBy('mariadb'),

@@ -41,27 +41,13 @@ export const mysqlMutants: SourceMutants = {
   },
   'mariadb settles what a batch names, whoever holds it': {
     patches: [
-      code(
-        'mysql-settle',
-        'const current = entries.filter(({ receipt }) => held.has(receipt.key));',
-        'const current = entries;',
-      ),
-      code(
-        'mysql-settle',
-        'return entries.map(({ receipt }) => held.has(receipt.key));',
-        'return entries.map(() => true);',
-      ),
+      code('mysql-settle', 'const current = entries.filter(applies);', 'const current = entries;'),
+      code('mysql-settle', 'return entries.map(applies);', 'return entries.map(() => true);'),
     ],
     caughtBy: caughtBy('stale: release after a reclaim is stale and changes nothing'),
   },
   'mariadb writes what is stale, and says so': {
-    patches: [
-      code(
-        'mysql-settle',
-        'const current = entries.filter(({ receipt }) => held.has(receipt.key));',
-        'const current = entries;',
-      ),
-    ],
+    patches: [code('mysql-settle', 'const current = entries.filter(applies);', 'const current = entries;')],
     caughtBy: caughtBy('settlement: stale entries of every kind in one batch change nothing'),
   },
   'mariadb keeps the row of a job that has failed': {
