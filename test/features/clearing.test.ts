@@ -118,7 +118,7 @@ describe.runIf(isTested('memory'))('clear()', () => {
     'warns and empties the queue in an outage of %d ms, and the jobs are %s',
     async ([ms, state]) => {
       const site = await openSite();
-      const ids = await site.queue.pushMany(jobs(150), { track: true });
+      const ids = await site.queue.pushMany(jobs(150), { track: { retentionSeconds: 600 } });
       const until = Date.now() + ms;
       const { queue, connection } = site.process((name, call) =>
         name.startsWith('state.') && Date.now() < until

@@ -5,7 +5,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { Job, KinetisQueueModule, memory, provideJobs, Queue, type QueueBackend } from '../../lib/index.js';
 import { drain, testBackendContext } from '../../lib/testing.js';
 
-@Job({ track: true })
+// With its own retention, it has a record on every backend.
+@Job({ track: { retentionSeconds: 60 } })
 class Tracked {
   handle(): void {}
 }

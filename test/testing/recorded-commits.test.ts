@@ -29,7 +29,7 @@ const KEY = { uniqueKey: 'key', track: true };
 const DEBOUNCE = { debounce: { key: 'key', seconds: 60 } };
 
 test.each<[string, (queue: Queue) => Promise<unknown>, string[]]>([
-  ['a tracked job', (queue) => queue.push(new Say('a'), { track: true }), ['a']],
+  ['a job with a record', (queue) => queue.push(new Say('a'), { track: { retentionSeconds: 60 } }), ['a']],
   [
     'a unique job without its duplicate',
     async (queue) => {

@@ -137,7 +137,8 @@ describeWithPayments('a job that complete() has marked', () => {
     await withCompletedJob(false);
     const servers = await memoryServers();
     const move = { tally: new MoveTally('default'), stop: new AbortController().signal, onBatch() {} };
-    await moveAllReady(backend, new Destination(servers.jobs, move.tally), move, 1);
+    const source = new FeatureFixture({ jobs: backend, state: backend }).connection;
+    await moveAllReady(backend, new Destination(source, servers.jobs, move.tally), move, 1);
     const other = new FeatureFixture(servers);
     while (await other.worker().processNext(0.01));
     expect(other.begun).toEqual(['b']);

@@ -194,7 +194,8 @@ test('events() reports a gap when the history is trimmed between two of its page
   const history = { maxCount: 20 };
   const fixture = new FeatureFixture(servers, { track: true, history });
   const finish = async (count: number) => {
-    for (const n of range(count)) await fixture.push(String(n));
+    // The reader's wrapped store shows only records, which a job with a key has.
+    for (const n of range(count)) await fixture.push(String(n), { uniqueKey: String(n) });
     await sleep(10_000);
   };
   const reader = new FeatureFixture(servers, {

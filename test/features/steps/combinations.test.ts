@@ -240,11 +240,11 @@ it.for([true, false])('keeps the key of a job whose class gains steps (tracked: 
 });
 
 describe('after a rollback, the message from before a tracked job gained steps', () => {
-  async function converted(lastRequest: RegExp) {
+  async function converted(lastRequest: RegExp, track: PushOptions['track'] = true) {
     const { site, go } = await open();
     const old = site.process({ jobs: [Before] });
     old.handler = site.note('old handler');
-    const job = await site.push({ track: true }, new Before('order'));
+    const job = await site.push({ track }, new Before('order'));
     const message = await site.servers.jobs.findJob(site.name, job.id);
     await site.dieAfter(lastRequest, (process) => site.drain(process));
     return { site, go, old, job, message };
@@ -264,7 +264,8 @@ describe('after a rollback, the message from before a tracked job gained steps',
   });
 
   it.for([0, 1])('is dropped by a broker whose serials count from %i', async (serial) => {
-    const { site, old, message } = await converted(/readyAt/);
+    // On a broker, every tracked job has a record.
+    const { site, old, message } = await converted(/readyAt/, { retentionSeconds: 3_600 });
     await site.pass(100);
     const { jobs } = site.servers;
     await jobs.store([{ ...message, delaySeconds: 0 }]);

@@ -99,6 +99,8 @@ export async function manualSite(options?: Site['options'], { capabilities = {},
   const clock = { ms: Date.now(), now: () => clock.ms };
   const servers = await memoryServers({ clock, ...memory });
   Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
+  // A broker cannot find a message by its id, so each of its tracked jobs has a record.
+  if (capabilities.browse === false) Object.assign(servers.jobs, { outcomes: undefined });
   const site = new Site(servers, options);
   return Object.assign(site, {
     clock,

@@ -193,11 +193,11 @@ describe('a handle', () => {
     expect(await queue.push(job(), { uniqueKey: 'k' })).not.toBeNull();
   });
 
-  it('forgets a job that never finishes', async () => {
+  it('forgets the record of a job that never finishes, but not a status that is its message', async () => {
     const { queue, states, advance } = await open();
-    const id = await queue.push(job());
+    const ids = [await queue.push(job(), { uniqueKey: 'k' }), await queue.push(job())];
     advance(31 * 24 * 3_600);
-    expect(await states([id])).toEqual([undefined]);
+    expect(await states(ids)).toEqual([undefined, 'waiting']);
   });
 });
 

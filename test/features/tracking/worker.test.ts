@@ -88,8 +88,8 @@ describe('the cost of tracking in separate requests', () => {
     await expect(fixture.queue.job(ids[0] as string).result({ timeoutSeconds: 0.9 })).rejects.toMatchObject({
       code: 'RESULT_TIMEOUT',
     });
-    // The first reads make two batches, and three polls follow.
-    expect(calls).toEqual(Array(5).fill('state.read'));
+    // The first reads make two batches. Six early reads and three polls follow.
+    expect(calls).toEqual(Array(11).fill('state.read'));
     await Promise.all(ids.map((id) => fixture.queue.job(id as string).cancel()));
     await results;
     expect(vi.getTimerCount()).toBe(0);
