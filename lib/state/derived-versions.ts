@@ -2,13 +2,18 @@
 // which expects that version can be sent as the creation of a record. No stored version has a space.
 import type { Commit, Mark, StateCheck } from '../contract/index.js';
 
-/** The job runs in this process. Its worker knows not to append an outcome after it has written, so the message needs no mark. */
-export const LEASED_VERSION = 'leased here';
-
 export type Origin =
-  | { readonly type: 'leased' }
-  | { readonly type: 'message'; readonly queue: string; readonly serial: number }
+  | { readonly type: 'leased' | 'message'; readonly queue: string; readonly serial: number }
   | { readonly type: 'outcome'; readonly queue: string };
+
+/** Like `messageVersion()`, for a job that runs in this process. See `Mark.isOwn`. */
+export function leasedVersion(queue: string, serial: number): string {
+  return `leased ${queue} ${serial}`;
+}
+
+export function isLeased(version: string | undefined): boolean {
+  return version?.startsWith('leased ') === true;
+}
 
 export function messageVersion(queue: string, serial: number): string {
   return `message ${queue} ${serial}`;
@@ -31,16 +36,16 @@ export function originOf(version: string | null | undefined): Origin | undefined
 
 /** Returns a commit without derived versions, or null if it changes an outcome, which no commit can do. */
 export function withStoredVersions(change: Commit): Commit | null {
-  const { writes, checks = [], remove } = change;
+  const { writes, checks = [], remove, settle } = change;
   const derived = [...writes, ...checks].filter(({ ifVersion }) => isDerived(ifVersion));
   if (derived.length === 0) return change;
   const marks: Mark[] = [];
   for (const { name: id, ifVersion } of derived) {
     const origin = originOf(ifVersion);
     if (origin?.type === 'outcome') return null;
-    // The removal checks that the job still waits, and leaves no message to mark.
-    if (origin?.type === 'message' && remove?.id !== id)
-      marks.push({ id, queue: origin.queue, serial: origin.serial });
+    // A removal and an ack check the message themselves, and leave none to mark.
+    if (origin && remove?.id !== id && settle === undefined)
+      marks.push({ id, queue: origin.queue, serial: origin.serial, isOwn: origin.type === 'leased' });
   }
   const ifAbsent = <Write extends StateCheck>(write: Write): Write =>
     isDerived(write.ifVersion) ? { ...write, ifVersion: null } : write;

@@ -113,6 +113,7 @@ export class MemoryQueue {
   restore(entry: MemoryEntry, seq: number, now: number): void {
     entry.seq = seq;
     entry.storedAt = now;
+    entry.claim = null;
     const priority = entry.header?.priority ?? 0;
     changeHeader(entry, { attempts: 0, deferrals: 0, graceRounds: 0, rank: priority });
     this.#enter(entry);

@@ -19,7 +19,8 @@ export async function markJobs(
       const mark = byId.get(String(row['id']));
       return mark?.queue === String(row['queue']) && mark.serial === Number(row['serial']);
     });
-    if (rows.length > 0) await run(session, sql.mark, seqList(seqsOf(rows)));
+    const changed = rows.filter((row) => !byId.get(String(row['id']))?.isOwn);
+    if (changed.length > 0) await run(session, sql.mark, seqList(seqsOf(changed)));
     for (const row of rows) marked.add(String(row['id']));
   }
   return marked;

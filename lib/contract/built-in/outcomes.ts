@@ -21,6 +21,11 @@ export interface Mark {
   readonly queue: string;
   readonly id: string;
   readonly serial: number;
+  /**
+   * The job's own worker sends it, and will append no outcome, so the message only needs to be checked. On SQL it must stay as it is:
+   * under repeatable read, a change would fail the `complete()` of a transaction that the handler has begun.
+   */
+  readonly isOwn?: boolean;
 }
 
 /** A queue's outcomes are ordered by `finishedAt`, and then by id. */

@@ -14,7 +14,8 @@ import {
   ABSENT,
   type AckCommit,
   type Awaitable,
-  LEASED_VERSION,
+  isLeased,
+  leasedVersion,
   NEW_VERSION,
   newView,
   outcomeVersion,
@@ -58,6 +59,11 @@ export const KNOWN_STATUS = new DeliveryData<StatusView>();
 /** Whether the backend may have given the job to another worker, because the lease has ended or the channel has closed. */
 export function isStaleDelivery({ job, lease }: HeldDelivery): boolean {
   return job.lost?.aborted === true || (lease !== null && lease.endsAt <= performance.now());
+}
+
+/** The history may drop such an outcome before its delivery is settled. */
+function needsCopy(ended: JobRecord | undefined): ended is JobRecord {
+  return ended?.state === 'succeeded' || ended?.state === 'failed';
 }
 
 export interface ClaimOptions {
@@ -120,7 +126,8 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#options = options;
     this.job = delivery.job;
     this.#run = this.job.claim?.fields.run ?? uniqueText();
-    this.#view = KNOWN_STATUS.get(delivery) ?? newView(id, this.job.isLazy ? LEASED_VERSION : NEW_VERSION);
+    this.#view =
+      KNOWN_STATUS.get(delivery) ?? newView(id, this.job.isLazy ? this.#leasedVersion : NEW_VERSION);
   }
 
   get view(): StatusView {
@@ -135,7 +142,7 @@ export class Claim implements RecordWatcher<StatusView> {
   adopt({ fields, requestedAt, claimedAt }: GrantedClaim): boolean {
     const { id, attempts, body } = this.job;
     const isLazy = claimedAt === undefined;
-    const [now, version] = isLazy ? [fields.startedAt, LEASED_VERSION] : [claimedAt, fields.run];
+    const [now, version] = isLazy ? [fields.startedAt, this.#leasedVersion] : [claimedAt, fields.run];
     const value = claimedByReserve(this.#fresh(), isLazy ? { ...fields, claimMs: this.lengthMs } : fields);
     this.#view = { now, record: { name: id, version, value: '', updatedAt: now }, value };
     if (attempts === 1) this.firstClaimedAt = now;
@@ -187,7 +194,7 @@ export class Claim implements RecordWatcher<StatusView> {
 
   async #factsOf({ record, value }: StatusView, fresh: JobRecord): Promise<DeliveryFacts> {
     const { job } = this;
-    const isNew = record?.version === NEW_VERSION || (record?.version === LEASED_VERSION && value === null);
+    const isNew = record?.version === NEW_VERSION || (isLeased(record?.version) && value === null);
     const found = isNew ? fresh : (value ?? (await this.#records.unsettled.read(job.id)).value);
     // A second message that was requeued has the same header as a job that a tool has retried without the state store.
     const mayBeCopy = found?.failedDelivery !== undefined && job.body.completed === undefined;
@@ -301,11 +308,12 @@ export class Claim implements RecordWatcher<StatusView> {
     change: (stored: JobRecord | null) => JobRecord | undefined,
   ): Promise<JobRecord | null> {
     const { id } = this.job;
-    // The history may drop the outcome before the delivery is settled.
+    // A reader that finds the copy below without a record concludes that the history has dropped the job. So the record comes first.
+    if (this.#isLazy && needsCopy(change(this.#view.value)))
+      await this.#update((stored) => this.#held(stored));
     const expected = change(this.#view.value);
-    const isFinal = expected?.state === 'succeeded' || expected?.state === 'failed';
     const { unsettled } = this.#records;
-    const kept = isFinal ? remembered(expected) : undefined;
+    const kept = needsCopy(expected) ? remembered(expected) : undefined;
     const [copy, record] = await Promise.all([
       kept && unsettled.update(id, (other) => (other ? undefined : kept), ABSENT),
       this.#update(change),
@@ -368,15 +376,23 @@ export class Claim implements RecordWatcher<StatusView> {
 
   /** As far as this run knows, the job has no record. */
   get #isLazy(): boolean {
-    return this.#view.record?.version === LEASED_VERSION;
+    return isLeased(this.#view.record?.version);
   }
 
   /**
-   * Creating a record checks only that there is none. That is also so if this run's ack has appended an outcome, or if another worker
-   * has finished the job and the history has dropped it. If either is possible, the status must be read.
+   * The write that creates the record requires this delivery's serial. Otherwise a stalled worker could create it after another one
+   * has finished the job and the history has dropped it, and the job would seem to wait, or run again.
    */
-  get #knownView(): StatusView | undefined {
-    const delivery = this.#delivery;
-    return this.#isLazy && (delivery.isRepeating || isStaleDelivery(delivery)) ? undefined : this.#view;
+  get #leasedVersion(): string {
+    const { job, isCompleted } = this.#delivery;
+    // `complete()` raises the serial of its delivery.
+    return leasedVersion(job.queue, job.header.serial + Number(isCompleted && !job.body.completed));
+  }
+
+  get #knownView(): StatusView {
+    const view = this.#view;
+    return this.#isLazy && view.record
+      ? { ...view, record: { ...view.record, version: this.#leasedVersion } }
+      : view;
   }
 }

@@ -113,11 +113,10 @@ class LazyStatuses {
   }
 
   async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
-    const isDirect = ({ ifVersion, put }: StateWrite) =>
-      !isDerived(ifVersion) || (originOf(ifVersion)?.type === 'leased' && put !== null);
+    const isDirect = ({ ifVersion }: StateWrite) => !isDerived(ifVersion);
     const direct = writes.filter(isDirect);
     const [sent, others] = await Promise.all([
-      direct.length === 0 ? [] : this.#sources.store.write(direct.map(asCreation)),
+      direct.length === 0 ? [] : this.#sources.store.write(direct),
       Promise.all(writes.filter((write) => !isDirect(write)).map((write) => this.#replace(write))),
     ]);
     const [ofDirect, ofOthers] = [sent.values(), others.values()];
@@ -152,7 +151,7 @@ class LazyStatuses {
 
   async #create(write: StateWrite): Promise<StateOutcome> {
     if (write.put === null) return { status: 'applied', now: Date.now() };
-    return (await this.#sources.store.write([asCreation(write)]))[0] as StateOutcome;
+    return (await this.#sources.store.write([{ ...write, ifVersion: null }]))[0] as StateOutcome;
   }
 
   /** A conflict reports the current status, but the store itself knows only records. */
@@ -183,8 +182,4 @@ function isUntouched(found: Outcome | ClaimedMessage | null | undefined): boolea
 
 function withoutDerivedVersion(query: StateQuery): StateQuery {
   return 'name' in query && isDerived(query.knownVersion) ? { kind: query.kind, name: query.name } : query;
-}
-
-function asCreation(write: StateWrite): StateWrite {
-  return isDerived(write.ifVersion) ? { ...write, ifVersion: null } : write;
 }
