@@ -99,7 +99,7 @@ export class OutcomeAcks {
     args.push(claim, this.#channel, acks.length, length);
     try {
       const script = inner === undefined ? SCRIPTS.keepOutcomes : this.#scriptBefore(inner);
-      const [applied, reply] = await runScript<[Buffer, unknown]>(
+      const [stale, reply] = await runScript<[number[], unknown]>(
         this.#keyspace.connection,
         script,
         keys,
@@ -108,7 +108,7 @@ export class OutcomeAcks {
       );
       let at = 0;
       for (const { batch } of acks)
-        for (const { resolve } of batch) resolve(applied[at++] === 0x31 ? APPLIED : STALE);
+        for (const { resolve } of batch) resolve(stale.includes((at += 1)) ? STALE : APPLIED);
       return reply;
     } catch (error) {
       const outcome = failedSettlement(translateError(error, 'ack()'));

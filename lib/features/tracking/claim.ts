@@ -151,8 +151,9 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#isDoubtful = hasChanged || performance.now() - requestedAt > POLL_MS;
     if (this.#isDoubtful) return false;
     this.#taken = value;
-    this.#records.poll.publish(this.job.id, this.#view);
-    this.#records.poll.add(this.job.id, this);
+    const { poll } = this.#records;
+    if (!isLazy || poll.isAwaited(id)) poll.publish(id, this.#view);
+    poll.add(id, this);
     return true;
   }
 
@@ -297,7 +298,7 @@ export class Claim implements RecordWatcher<StatusView> {
     };
     ack.appended = { kind, outcome };
     ack.onApplied.push((now) => {
-      if (!poll.isWatched(id)) return;
+      if (!poll.isAwaited(id)) return;
       const record = { name: id, version: outcomeVersion(queue), value: '', updatedAt: now };
       poll.publish(id, { now, record, value: succeeded });
     });
