@@ -3,6 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { Queue } from '../../../lib/bullmq.js';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';
+import { LazyQueue } from '../../support/lazy-jobs.js';
 import {
   clientOf,
   idOf,
@@ -54,6 +55,37 @@ describe.runIf(isTested('redis'))('a user with the permissions that docs/backend
     await expect(elsewhere.reserve(['mail'], 1)).rejects.toThrow('NOPERM');
     const log = (await client.acl('LOG')) as unknown[];
     expect(log.map(String).filter((entry) => !entry.includes('elsewhere'))).toEqual([]);
+  });
+
+  it('can run, read, cancel and trim tracked jobs that have no record', async (context) => {
+    const server = await privateRedis();
+    const client = clientOf(server);
+    const { rules, forState } = documentedPermissions();
+    await client.acl('SETUSER', 'queue', ...rules, ...forState);
+    const backend = await openRedis({ url: server.url.replace('//', '//queue:hunter2@') });
+    const queue = new LazyQueue(backend, context, { history: { maxCount: 2 } });
+    const [cancelled, crashed] = [await queue.push(), await queue.push('job', { maxAttempts: 2 })];
+    const running = await queue.begin();
+    expect(await cancelled.cancel()).toBe(true);
+    await running.finish();
+    await queue.expireLease((await queue.begin()).process);
+    const jobs = [
+      crashed,
+      await queue.push(),
+      await queue.push('job', { group: 'acme' }),
+      await queue.push(),
+    ];
+    expect(await jobs[3]?.reschedule({ delaySeconds: 0 })).toBe(true);
+    const results = Promise.all(jobs.map((job) => job.result()));
+    const worker = queue.start(() => 'done', {}, queue.process({ history: {} }));
+    expect(await results).toEqual(Array(4).fill('done'));
+    await worker.stop();
+    expect(await queue.homesOf(jobs.map(({ id }) => id))).toEqual(['record', 'outcome', 'outcome', 'record']);
+    expect((await queue.admin.history.list({ queue: queue.name })).jobs).toHaveLength(4);
+    queue.start();
+    await waitFor('the trim', async () => (await queue.admin.history.counts(queue.name)).succeeded === 2);
+    expect(await queue.admin.history.clear({ queue: queue.name, state: 'succeeded' })).toBe(2);
+    expect(((await client.acl('LOG')) as unknown[]).map(String)).toEqual([]);
   });
 
   it.for(['options', 'client', 'sentinels'])('is denied nothing at a login with %s', async (way) => {
