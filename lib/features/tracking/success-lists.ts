@@ -246,7 +246,14 @@ export class SuccessLists {
     const size = Math.max(Math.min(recordCount + outcomeCount - keep, limit), 0);
     const excess = merged(places, briefs.records, true).slice(0, size);
     const outcomes = excess.flatMap(({ outcome }) => outcome ?? []);
-    const ofRecords = excess.length - outcomes.length;
+    // Records are deleted by their number. If another worker has deleted those that were read, newer ones would go in their place.
+    const hasRecords = excess.length > outcomes.length && (await this.#endsWith(list, after, places[0]));
+    const ofRecords = hasRecords ? excess.length - outcomes.length : 0;
     return { outcomes, records: { limit: ofRecords, keep: Math.max(recordCount - ofRecords, 0) } };
+  }
+
+  async #endsWith({ group }: List, after: PlacedQuery['after'], place?: StatePlace): Promise<boolean> {
+    const [oldest] = await this.#store.listPlaces(STATUS_KIND, group, { after, limit: 1 }, true);
+    return oldest?.[1] === place?.[1];
   }
 }
