@@ -47,7 +47,9 @@ export function statusOfMessage(
   now: number,
 ): JobRecord {
   const claim = orUndefined(() => JSON.parse(message.claim ?? '') as StoredClaim);
-  if (!Array.isArray(claim)) return fresh;
+  // A record that is made from this status must outlive the delay.
+  const delayMs = message.state === 'delayed' ? Number(message.dueAt) - now : 0;
+  if (!Array.isArray(claim)) return delayMs > 0 ? { ...fresh, delaySeconds: delayMs / 1_000 } : fresh;
   const [startedAt, run, worker, appVersion] = claim as StoredClaim;
   // `complete()` raises the serial of its delivery.
   const isFirst = job.header.serial - Number(job.body.completed !== undefined) <= FIRST_DELIVERY_SERIAL;
