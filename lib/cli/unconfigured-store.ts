@@ -38,6 +38,7 @@ export function storeAdvice({ backend }: QueueConnection): string {
 /** Returns a copy of a connection that keeps its state on its own server. */
 export function withOwnStore({ name, backend, reporter }: QueueConnection): QueueConnection {
   const copy = createConnection({ name, backend, reporter });
+  copy.settings.stateStore = true;
   copy.useStateStore(copy);
   return copy;
 }
