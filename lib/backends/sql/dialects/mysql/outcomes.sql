@@ -1,6 +1,8 @@
 -- name: keep
 -- Appends outcomes. given: a JSON list of [id, queue, finishedAt, keptMs, value].
-insert ignore into kinetis_queue_outcomes (finished_at, expires_at, id, queue, value)
+-- It does not wait for a lock on the table, because the acks of other jobs would wait behind it. MySQL's shortest wait is a second.
+/*M! set statement lock_wait_timeout = 0 for */
+insert /*+ SET_VAR(lock_wait_timeout = 1) */ ignore into kinetis_queue_outcomes (finished_at, expires_at, id, queue, value)
 select finished_at, kinetis_now() + kept_ms, id, queue, value
 from json_table(
   :given, '$[*]' columns (
