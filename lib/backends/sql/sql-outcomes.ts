@@ -1,16 +1,18 @@
-import type {
-  ClaimedMessage,
-  Outcome,
-  OutcomeQuery,
-  OutcomeStore,
-  StateSnapshot,
+import {
+  type ClaimedMessage,
+  type Outcome,
+  type OutcomeQuery,
+  type OutcomeStore,
+  QueueConfigurationException,
+  ServerRefused,
+  type StateSnapshot,
 } from '../../contract/index.js';
 import { partsOf } from '../../internal/batcher.js';
 import type { CommonName } from './dialects/sql-dialect.js';
 import { run, textList, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { decodeStoredBody, foundJobOf } from './job-row.js';
-import { tryPermission } from './permissions.js';
+import { tableName, tryPermission } from './permissions.js';
 import { translated } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 
@@ -33,11 +35,21 @@ export class SqlOutcomes implements OutcomeStore {
   }
 
   async checkPermissions(): Promise<void> {
+    const actions = ['select', 'insert', 'delete'] as const;
+    let table = '';
     const checking = this.#client.session(async (session, dialect) => {
-      for (const action of ['select', 'insert', 'delete'] as const)
-        await tryPermission(session, dialect, [action, 'outcomes']);
+      table = tableName(dialect, 'outcomes');
+      for (const action of actions) await tryPermission(session, dialect, [action, 'outcomes']);
     });
-    await translated(ACTION, checking);
+    await translated(ACTION, checking).catch((cause: unknown) => {
+      // A worker would take the server's own error for an outage.
+      if (table === '' || !(cause instanceof ServerRefused && cause.isForbidden)) throw cause;
+      throw new QueueConfigurationException(
+        `The database user cannot record the successes of tracked jobs. Grant ${actions.join(', ')} on ${table} to that user. ` +
+          'docs/backends/sql.md lists the permissions of each role.',
+        { cause },
+      );
+    });
   }
 
   async find(ids: readonly string[]): ReturnType<OutcomeStore['find']> {

@@ -41,7 +41,7 @@ export interface OutcomeQuery {
 
 /** The outcomes of a backend's queues. Only `features/tracking` knows their values, and merges them with the records. */
 export interface OutcomeStore {
-  /** Rejects if this user may not append, read or remove outcomes. */
+  /** Throws `QueueConfigurationException` if this user may not append, read or remove outcomes. */
   checkPermissions(): Promise<void>;
   /** Returns the outcome or else the message of each id. A job that succeeds meanwhile is not missed. */
   find(ids: readonly string[]): Promise<StateSnapshot<Outcome | ClaimedMessage | null>>;
