@@ -50,7 +50,10 @@ describeWithLazyJobs('a lazy job', (open) => {
       expect(Number(startedAt)).toBeGreaterThan(Number(waiting?.pushedAt) - 5_000);
       await finish('done');
       expect(await job.details()).toMatchObject({
-        ...{ state: 'succeeded', attempts: 1, result: 'done', pushedAt: waiting?.pushedAt },
+        state: 'succeeded',
+        attempts: 1,
+        result: 'done',
+        pushedAt: waiting?.pushedAt,
         group: options?.group ?? null,
         startHistory: { starts: [{ worker: 'test-worker', outcome: 'succeeded' }] },
       });
@@ -221,7 +224,9 @@ describeWithLazyJobs('a lazy job', (open) => {
       expect(await job.status()).toMatchObject({ state: 'running', attempts: 2 });
       await second.finish('second');
       expect(await job.details()).toMatchObject({
-        ...{ state: 'succeeded', attempts: 2, result: 'second' },
+        state: 'succeeded',
+        attempts: 2,
+        result: 'second',
         startHistory: { starts: [{ startedAt, outcome: 'lease-lost' }, { outcome: 'succeeded' }] },
       });
       expect(await queue.homeOf(job.id)).toBe('record');
