@@ -183,7 +183,9 @@ export class LazyQueue {
     const finish = (result?: unknown) => (finished.resolve(result), running);
     this.#context.onTestFinished(() => void finished.resolve(undefined));
     await started.promise;
-    void finished.promise.then(process.stall('lookUp').resume);
+    const earlier = process.intercept;
+    process.intercept = (name, call, args) =>
+      name === 'lookUp' ? finished.promise.then(call) : earlier(name, call, args);
     return { process, finish };
   }
 
