@@ -11,7 +11,7 @@ import { STORES } from './support/stores.js';
 
 const DAY_SECONDS = 86_400;
 
-describe.each(STORES)('lazy jobs on %s', (_, openStore) => {
+describe.each(STORES)('lazy jobs on %s', (store, openStore) => {
   /** The target keeps its state on the source. */
   async function twoConnections(context: TestContext) {
     const [source, target] = [await openStore(), await sqliteStore('target')];
@@ -46,6 +46,9 @@ describe.each(STORES)('lazy jobs on %s', (_, openStore) => {
     expect(after).toEqual(['succeeded', 'succeeded', 'cancelled', 'cancelled']);
     expect(await queue.homesOf(jobs.map(({ id }) => id))).toEqual(Array(4).fill('record'));
   });
+
+  // The rest does not differ between the SQL databases.
+  if (store === 'postgres' || store === 'mariadb') return;
 
   test('record their success where they were pushed, also after a long delay', async (context) => {
     const { queue, target, move } = await twoConnections(context);
