@@ -1,6 +1,7 @@
 // What producers and operators do, through the public API.
 import { inspect } from 'node:util';
 import { defineJob, QueueException } from '../../lib/index.js';
+import { listHistory } from './audit.js';
 import { BULLMQ_ADDS, BULLMQ_CHANGES, isAboutState } from './bullmq-calls.js';
 import { clock, HOST, moveTo, runIn, sleep } from './clock.js';
 import type { Cluster } from './cluster.js';
@@ -35,6 +36,14 @@ const ON_JOB = {
     action.signal = `${key ?? Math.random()}${cluster.ledger.secret('signal')}`;
     return handle.signal(name, action.signal, key && { key });
   },
+  async status({ handle, times = 1 }) {
+    const reads = [];
+    while (reads.length < times) {
+      const at = clock.now;
+      reads.push({ at, state: (await handle.status())?.state ?? null, endedAt: clock.now });
+    }
+    return reads;
+  },
   result: ({ handle, action }) =>
     handle.result({ timeoutSeconds: 0 }).catch((error) => ((action.message = error.message), error.name)),
   reschedule: ({ admin, job, handle, usesHandle, promotes, seconds = 0 }) => {
@@ -68,6 +77,7 @@ const ON_QUEUE = {
           .then(({ changed, duplicates }) => ({ retried: changed, duplicates }))
       : admin.failed.retryAll(QUEUE),
   flush: ({ admin, usesFilter }) => admin.failed[usesFilter ? 'forgetMatching' : 'flush'](QUEUE),
+  history: ({ admin }) => listHistory(admin, 'succeeded'),
   wipeHistory: ({ admin }) => admin.history.clear({ ...QUEUE, state: 'succeeded' }),
   clear: ({ clearable }) => clearable.clear('default'),
   pause: ({ admin }) => admin.pause('default'),

@@ -36,11 +36,50 @@ export async function auditRetention(ledger: Ledger, { queue, admin }: QueueClie
       clock.now;
     const { jobs } = await admin.history.list({ queue: 'default', state: job.state, limit: 100 });
     const isKnown = (await queue.job(job.id).status()) !== null;
-    if (leftMs > 1_000 && !(isKnown && jobs.some(({ id }) => id === job.id)))
+    if (
+      leftMs > 1_000 &&
+      !ledger.had(job, /^wipeHistory/) &&
+      !(isKnown && jobs.some(({ id }) => id === job.id))
+    )
       ledger.report(broken`dropped-too-soon: ${job} is not in the history.`);
     // The retention of a cancelled job starts when it leaves its queue.
     if (leftMs < -10_000 && isKnown)
       ledger.report(broken`kept-too-long: The status of ${job} outlives its retention.`);
+  }
+}
+
+/** Returns the ids of a list. Its pages are small, so that they end between outcomes and records. */
+export async function listHistory(admin: QueueClient['admin'], state: string, queue = 'default') {
+  const ids: string[] = [];
+  for (let cursor; cursor !== null;) {
+    const page = await admin.history.list({ queue, state, limit: 2, cursor });
+    ids.push(...page.jobs.map(({ id }) => id));
+    ({ cursor } = page);
+  }
+  return ids;
+}
+
+/** This also holds after faults. */
+export async function auditHistory(ledger: Ledger, { admin }: QueueClient, queue: string) {
+  const lazy = ledger.jobs.filter(
+    ({ isLazy, plan }) => isLazy && (plan.options.queue ?? 'default') === queue,
+  );
+  if (lazy.length === 0) return;
+  const { maxAgeSeconds, maxCount } = ledger.settings.history ?? {};
+  for (const [state, count] of Object.entries(await admin.history.counts(queue))) {
+    const ids = await listHistory(admin, state, queue);
+    // Exception: an expired job counts until a worker removes it.
+    const mayExpire = maxAgeSeconds || ledger.jobs.some(({ plan }) => plan.options.track?.retentionSeconds);
+    if (new Set(ids).size < ids.length || (mayExpire ? count < ids.length : count !== ids.length))
+      ledger.report(broken`wrong-history: The history counts ${count} jobs as ${state}, but lists ${ids}.`);
+    const ended = lazy.filter((job) => job.state === state);
+    for (const job of ended.filter(({ id }) => !ids.includes(id)))
+      // Exception: a cancelled job is listed when it has left its queue, and a fault can keep its worker from noting that.
+      if (!ledger.mayBeDropped(job, clock.now) && !(state === 'cancelled' && ledger.isDisturbed(job)))
+        ledger.report(broken`dropped-too-soon: ${job} is not in the history.`);
+    const isOnlyTrimmed = state === 'succeeded' && !mayExpire && !ledger.occurred.has('wipeHistory');
+    if (isOnlyTrimmed && ids.length < Math.min(maxCount, ended.length))
+      ledger.report(broken`dropped-too-soon: The history keeps only ${ids.length} successes.`);
   }
 }
 

@@ -183,6 +183,11 @@ export class Job {
     return this.storedAt < Infinity || this.push.reply?.includes(this.id) || this.previous?.isAccepted;
   }
 
+  /** It was pushed without a record. */
+  get isLazy() {
+    return this.tags.has('lazy');
+  }
+
   get hasStatus() {
     return this.statuses.length > 0;
   }
@@ -399,6 +404,16 @@ export class Ledger {
   mayBeEvicted(job: Job) {
     const hasRival = job.tags.has('copy') || this.jobs.some((other) => other !== job && other.hasEverFailed);
     return job.plan.options.removeOnFail || (this.settings.failedJobs && hasRival);
+  }
+
+  /** Whether the history may have dropped a job by a time. */
+  mayBeDropped(job: Job, time: number) {
+    const { maxCount, maxAgeSeconds = 86_400 } = this.settings.history ?? {};
+    const endedAt = job.statuses.find(({ state }) => !/waiting|running/.test(state))?.at ?? Infinity;
+    if (endedAt > time) return false;
+    return (
+      maxCount || endedAt + maxAgeSeconds * 1_000 <= time || this.had(job, /^wipeHistory/, endedAt, time)
+    );
   }
 
   /** Whether faults held up a process for long enough to cost it a lease, or for `ms`. */

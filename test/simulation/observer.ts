@@ -3,6 +3,7 @@
 import { OWING } from '../../lib/features/steps/stopped-record.js';
 import type { BatchStatus, QueueClient } from '../../lib/index.js';
 import { isOpen } from './checks/jobs.js';
+import { isUnknownTooSoon } from './checks/lazy-jobs.js';
 import { clock } from './clock.js';
 import { type Action, broken, type Job, type Ledger } from './ledger.js';
 import { isTracked } from './plan.js';
@@ -67,6 +68,7 @@ export class Observer {
 
   async #readStatus(job: Job) {
     const { ledger } = this;
+    const askedAt = clock.now;
     const status = await this.client.queue.job(job.id).status();
     // A job with a key can have a status only until it ends, and then counts as one without a status.
     if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state))
@@ -82,6 +84,8 @@ export class Observer {
       ledger.had(job, /^remove$/)
     )
       job.statuses.push({ at: clock.now, state: 'cancelled' });
+    if (status === null && isUnknownTooSoon(ledger, job, askedAt, clock.now))
+      ledger.report(broken`unknown-id: ${job} has no status, although it is within its retention.`);
     if (status === null || status.state === job.stateAt(Infinity)) return;
     const { state, result, error } = status;
     job.lastStatus = status;

@@ -20,13 +20,16 @@ export const VOCABULARY = {
   places: words('bad-handler bad-step bad-undo bad-middleware'),
 };
 
-/** What only the scenes and the runs with another application or with encryption have. */
+/** What a random mix does not choose: the scenes, the course of lazy jobs, another application and encryption. */
 export const SCENE_VOCABULARY = {
   scenes: words(
-    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops sweep',
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops lazyJobs sweep',
   ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend failure-hook'),
   batches: words('collector'),
+  lazy: words(
+    'lazy outcome outcome-removed stale-outcome late-record marked-waiting marked-reserved status history wipeHistory',
+  ),
   applications: words('postponed'),
   encryption: words('encrypted missing-key unmarked-worker from-chunk from-flow from-child from-result'),
 };

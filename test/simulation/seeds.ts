@@ -4,7 +4,14 @@ import { drillPlan } from './drills/index.js';
 import { randomMix } from './generator.js';
 import { GRACE_MS, SHUTDOWN_MS } from './ledger.js';
 import type { Plan } from './plan.js';
-import { blockedScene, calmScene, crashScene, encryptedScene, faultyScene } from './scenes/index.js';
+import {
+  blockedScene,
+  calmScene,
+  crashScene,
+  encryptedScene,
+  faultyScene,
+  lazyScene,
+} from './scenes/index.js';
 import { STORIES, type Story } from './sweep/stories.js';
 import type { Share } from './sweep/sweep.js';
 
@@ -36,6 +43,7 @@ function scenarioOf(seed: number): Plan {
   if (seed % 2 === 0) return calmScene(seed, seed / 2);
   if (seed % 32 === 19) return crashScene(seed, (seed - 19) / 32);
   if (seed % 32 === 3) return encryptedScene(seed, (seed - 3) / 32);
+  if (seed % 32 === 13) return lazyScene(seed, (seed - 13) / 32);
   if (seed % 16 === 9) return blockedScene(seed, (seed - 9) / 128);
   if (seed % 16 === 5) return withStrangers(randomMix(seed));
   return seed % 8 === 7 ? faultyScene(seed, (seed - 7) / 8) : randomMix(seed);

@@ -10,6 +10,7 @@ import {
 import { failedSettlement, failedWrite } from '../../lib/contract/index.js';
 import { Random } from '../support/random.js';
 import { clock, EPOCH, HOST, moveTo, type Process, runIn } from './clock.js';
+import { LazyJobs } from './lazy-jobs.js';
 import { broken, type Job, type Ledger } from './ledger.js';
 import type { Fault } from './plan.js';
 import { encryptionOf, leakIn } from './secrets.js';
@@ -23,7 +24,16 @@ const BROKER = Object.fromEntries(
 const NOT_ON_BROKER = /^(findByKey|listJobs|(find|remove|promote|reschedule)Job|limitControls)$/;
 /** These report an error once for each entry. Other methods throw it. */
 const OUTCOMES = { store: failedWrite, write: failedWrite, settle: failedSettlement };
-const POLLS = /^(reserve|waitForWork|claimDue|connect)$/;
+/** The methods of a backend's `outcomes`, and the names of their requests. */
+const OUTCOME_REQUESTS = {
+  checkPermissions: 'checkPermissions',
+  find: 'findOutcomes',
+  list: 'listOutcomes',
+  oldest: 'listOldestOutcomes',
+  count: 'countOutcomes',
+  remove: 'removeOutcomes',
+};
+const POLLS = /^(reserve|waitForWork|claimDue|connect|checkPermissions)$/;
 const READS = /^(read|lookUp|list|find|count|queues)/;
 const ENVELOPE = /"id":"(\w{32})"[^{}]*"args":\{"data":(\{[^}]*\})/g;
 const RECORD = /"kind":"([^"]+)","name":"([^"]+)"/g;
@@ -41,6 +51,7 @@ export class Servers {
   readonly #draws = new Map<string, Random>();
   readonly #queue;
   readonly #state;
+  readonly #lazyJobs: LazyJobs;
   /** The requests since the last change. A repetition of one is a poll or a renewal. */
   readonly #unchanged = new Set<string>();
   #requests = 0;
@@ -71,6 +82,7 @@ export class Servers {
       ? Object.assign(create(options), { featureOptions: limited.featureOptions })
       : limited;
     this.#state = profile === 'one-server' ? undefined : create({});
+    this.#lazyJobs = new LazyJobs(ledger, this.#queue);
     if (profile === 'broker')
       this.#queue.capabilities = {
         ...this.#queue.capabilities,
@@ -111,7 +123,8 @@ export class Servers {
       lifetime: this.#lifetimes.get(kind + name),
       ...(await store.read(kind, [name])).records[0],
     }));
-    return (await Promise.all(reads)).filter(({ name }) => name !== undefined);
+    const records = (await Promise.all(reads)).filter(({ name }) => name !== undefined);
+    return [...records, ...(await this.#lazyJobs.storedOutcomes())];
   }
 
   #remote(process: Process, server: string, target) {
@@ -122,6 +135,13 @@ export class Servers {
       const isRequest = process !== HOST && target[method].constructor.name === 'AsyncFunction';
       remote[method] = (...args) =>
         isRequest ? this.#call(process, server, target, method, args) : target[method](...args);
+    }
+    if (target.outcomes && process !== HOST) {
+      const requests = Object.entries(OUTCOME_REQUESTS).map(([method, name]) => {
+        const owner = { [name]: (...args) => target.outcomes[method](...args) };
+        return [method, (...args) => this.#call(process, server, owner, name, args)];
+      });
+      remote.outcomes = Object.fromEntries(requests);
     }
     if (remote.limitControls && process !== HOST) {
       const controls = target.limitControls();
@@ -192,7 +212,8 @@ export class Servers {
         return (ledger.tag('copy', ...jobs), args[0].map(() => ({ status: 'applied' })));
       const waiting = method === 'clear' ? await this.#waitingJobs() : [];
       const failed = method === 'settle' && ledger.isBroker ? await this.#failedBodies() : [];
-      const reply = await target[method](...args);
+      const send = () => target[method](...args);
+      const reply = await (isWrite ? this.#lazyJobs.watch(method, args, jobs, send) : send());
       this.#findLeak(`The reply to ${method}()`, reply);
       if (list && request === '' && (reply?.records ?? reply)?.length > 0)
         list(`${method}()`, textOf(reply), true);
@@ -209,6 +230,9 @@ export class Servers {
       this.#watch(process, method, args, reply);
       if (isWrite && ledger.hits) this.#noteLifetimes(args[0]?.writes ?? args[0]);
       if (isWrite) this.onChange?.(request, server === 'queue');
+      // The lease of a lazy job is its claim.
+      const claimed = method === 'reserve' ? reply.filter(({ hasLeaseClaim }) => hasLeaseClaim) : [];
+      if (claimed.length > 0) this.onChange?.(claimed.map(({ receipt }) => receipt.entry.id).join(), false);
       return reply;
     };
     await moveTo(HOST, this.#lag(process) + (type === 'slow' && isEarly ? ms : 0));
@@ -325,6 +349,7 @@ export class Servers {
     const jobIn = ({ body }) => {
       const envelope = JSON.parse(body);
       const job = ledger.job(envelope.id, envelope.args.data);
+      if (envelope.track?.lazy) ledger.tag('lazy', job);
       if (job.isBullMq) {
         job.shownId = JSON.parse(envelope.metadata.bullmq).id ?? job.id;
         if (envelope.schedule) job.scheduledAt = envelope.schedule.at - EPOCH;
@@ -337,8 +362,9 @@ export class Servers {
         process,
       );
     if (!this.onChange || (method === 'commit' && reply.status !== 'applied')) return;
-    for (const { operation, receipt } of settlementsIn(method, args[0]))
-      if (operation === 'ack') {
+    // The ack of a marked job is stale, and its worker goes on.
+    for (const [index, { operation, receipt, outcome }] of settlementsIn(method, args[0]).entries())
+      if (operation === 'ack' && !(outcome && reply[index].status === 'stale')) {
         const job = jobIn(receipt.entry);
         job.ackedAt = clock.now;
         job.moves.push(clock.now);

@@ -3,7 +3,7 @@ import { unlinked } from '../../lib/bullmq/running/native-handlers.js';
 import { connectQueue } from '../../lib/index.js';
 import { unmanagedWorkers } from '../../lib/module/worker/unmanaged-workers.js';
 import { Actions } from './actions.js';
-import { audit, auditRetention, auditStarts } from './audit.js';
+import { audit, auditHistory, auditRetention, auditStarts } from './audit.js';
 import { checkAll, isUnfinished } from './checks/index.js';
 import { isOpen } from './checks/jobs.js';
 import { namesOf, unreadSignals } from './checks/signals.js';
@@ -106,6 +106,7 @@ class Simulation {
     if (!ledger.isCalm) this.#actions.resumeAll();
     if (!(await this.#recover())) return;
     if (ledger.isCalm) await audit(ledger, this.#observer.client);
+    for (const queue of ledger.queues) await auditHistory(ledger, this.#observer.client, queue);
     await auditStarts(ledger, this.#observer.client);
     const endState = endStates && (await this.#endState());
     if (endStates?.has(endState)) return;

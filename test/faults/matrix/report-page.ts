@@ -55,6 +55,13 @@ A run whose fault hit nothing is repeated with another seed, at most twice, and 
 These runs hit whichever request is in flight. The simulation's [sweep](../../CONTRIBUTING.md#the-sweep) adds the rare moments: it injects each kind of fault at
 each request of each operation and timer, on servers in memory.
 
+The simulation also follows each [tracked job without a record](adr/state-store.md#0094-a-plain-tracked-job-has-no-record), and checks these rules:
+
+- A read finds the job from its push until its retention ends, and shows a state that the job had during the call.
+- A job that is cancelled before its claim never starts.
+- No write gives the job a record after it has left its queue, unless it has failed. No ack appends an outcome next to a record.
+- The history lists each job once, and its counts match its lists.
+
 ## Setup
 
 This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs}${flagsOf(options.forced)} --write-docs\`, on

@@ -39,4 +39,33 @@ export const sweepMutants: SourceMutants = {
     'not-repaired',
     '^childInBackoff/cancelChild/one-server',
   ),
+  'an ack appends an outcome although its message is marked': mutant(
+    [
+      '../backends/memory/memory-backend',
+      'if (settlement.outcome !== undefined && entry.claim === null) return STALE;',
+      '',
+    ],
+    'status-doubled',
+    '^lazyRunning/run.cancel/',
+  ),
+  'a read of a lazy job does not look for its record again': mutant(
+    ['tracking/status-store', 'if (open.length === 0) return { now, records };', 'return { now, records };'],
+    'unknown-id',
+    '^lazyWithProgress/',
+  ),
+  'a caller gives a lazy job its record without a mark': mutant(
+    ['../state/derived-versions', 'if (origin && remove?.id', "if (origin?.type === 'leased' && remove?.id"],
+    'status-revived',
+    '^lazyDelayed/reschedule/',
+  ),
+  'a worker gives a lazy job its record without checking the message': mutant(
+    ['../state/derived-versions', 'if (origin && remove?.id', "if (origin?.type === 'message' && remove?.id"],
+    'status-revived',
+    '^lazyFailing/',
+  ),
+  'no worker removes an expired outcome': mutant(
+    ['tracking/outcome-expiry', 'await outcomes.remove(queue, ids);', ''],
+    'kept-too-long',
+    '^lazyRunning/awaitResult/',
+  ),
 };

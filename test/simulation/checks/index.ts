@@ -8,6 +8,7 @@ import { backlogsShrink, burstsAreExact, burstsJoinLiveJobs } from './debounce.j
 import { batchesEnd, hooksHoldGroups, orderInGroups, retriesKeepOrder } from './groups.js';
 import { jobsEnd, outcomesAgree } from './jobs.js';
 import { duplicatesHaveHolders, keysAreExact, keysHaveOneOwner, lastPushesRun } from './keys.js';
+import { cancelledJobsRest, readsAreTrue } from './lazy-jobs.js';
 import { groupsKeepOrder, limitsHold, pausesHold } from './limits.js';
 import { limitsLetJobsStart, progressIsPrompt, repairsArePrompt } from './promptness.js';
 import { workersKeepOwnJobs } from './own-jobs.js';
@@ -37,8 +38,8 @@ export const GUARANTEES = {
   'No undo is dropped':
     'undo-lost debt-not-found effect-unreported wrong-undo undo-order undo-before-child ended-too-soon',
   'Outcomes agree':
-    'ran-again taken-back too-many-attempts outcome-changed wrong-result wrong-event wrong-count count-went-back wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options',
-  'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon',
+    'ran-again taken-back too-many-attempts outcome-changed wrong-result wrong-event wrong-count count-went-back wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options status-doubled wrong-history',
+  'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon status-revived',
   'Limits hold': 'over-concurrency over-rate overtaken hook-overtaken retry-overtaken retry-unlimited',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
   'Secrets are encrypted': 'secret-stored secret-logged',
@@ -57,6 +58,8 @@ const LIVENESS = [
 const SAFETY = [
   outcomesAgree,
   repliesAreTrue,
+  readsAreTrue,
+  cancelledJobsRest,
   completedJobsRunAgain,
   keysHaveOneOwner,
   duplicatesHaveHolders,

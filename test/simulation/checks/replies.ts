@@ -171,9 +171,14 @@ export function* retriesNameParents(ledger: Ledger) {
   }
 }
 
-function isOutcome(ledger: Ledger, { job, reply, endedAt }: Action) {
+function isOutcome(ledger: Ledger, { job, reply, at, endedAt }: Action) {
   const state = { JobFailedException: 'failed', JobCancelledException: 'cancelled' }[reply];
-  if (reply === 'UnknownJobException') return ledger.settings.history;
+  if (reply === 'UnknownJobException')
+    return (
+      ledger.settings.history ||
+      Math.min(job.storedAt, job.push.endedAt) >= at ||
+      ledger.had(job, /^wipeHistory/, 0, endedAt)
+    );
   // The first status is read late if the job's arguments were in no request.
   const known = job.statuses.filter((status, index) => index === 0 || status.at <= endedAt);
   if (state) return known.some((status) => status.state === state);

@@ -32,7 +32,8 @@ export function* statusesAreExact(ledger: Ledger) {
     if (isOpen(state) && job.hasStatus && isCutOff)
       yield broken`cancel-ignored: ${job} still waits for the cancelled ${previous}.`;
     if (!job.hasStatus || job.mayHaveSteps || runs.length === 0) continue;
-    for (const { endedAt, deliveredAt } of runs)
+    // An attempt in a chunk ends with that chunk.
+    for (const { endedAt, deliveredAt } of job.plan.class === 'chunk' ? [] : runs)
       if (
         job.deliveries.find(({ at }) => at > deliveredAt)?.at > endedAt + MOMENT_MS &&
         job.stateAt(endedAt + MOMENT_MS) === 'running'

@@ -7,7 +7,7 @@ import { crowds } from './crowds.js';
 import { blockers, deploys, namesakes } from './deploys.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
-import { changingRows, inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
+import { changingRows, completions, inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
 import { streams } from './streams.js';
 
 export const DRILLS = {
@@ -30,6 +30,7 @@ export const DRILLS = {
   clashes,
   crowds,
   streams,
+  completions,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import Database from 'better-sqlite3';
 import { defineJob, Job, memory } from '../../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
+import { listHistory } from '../audit.js';
 import { clock, sleep } from '../clock.js';
 import { encryptionOf } from '../secrets.js';
 import { type Drill, Task } from './drill.js';
@@ -117,6 +118,55 @@ export async function transactions(drill: Drill) {
     [true],
   );
   for (const worker of workers) await worker.stop();
+  await client.close();
+}
+
+/** Lazy jobs call `complete()` while they are read and cancelled. Each has paid exactly if it has succeeded. */
+export async function completions(drill: Drill) {
+  const { db, transact, backend } = await openDatabase(drill);
+  const connections = () => backend();
+  const client = await drill.connect(connections());
+  db.exec('create table payments (label text)');
+  async function pay({ data }, delivery) {
+    await sleep(data.beforeMs);
+    await transact(delivery.attempts === 1 ? data.end : 'commit', async (options) => {
+      await delivery.complete({ ...options, result: data.label });
+      db.prepare('insert into payments values (?)').run(data.label);
+    });
+    await sleep(data.afterMs);
+  }
+  const prefetch = drill.pick([undefined, undefined, 2]);
+  const worker = await drill.worker({ connections, handlers: [[Payment, pay]], prefetch });
+  const succeeded = [];
+  for (let index = 0; index < 12; index += 1) {
+    const [beforeMs, afterMs] = drill.some(2, 2, () => drill.pick([1, 100, 1_500]));
+    const data = {
+      label: `payment${index}`,
+      beforeMs,
+      afterMs,
+      end: drill.pick(['commit', 'commit', 'rollback']),
+    };
+    const job = client.queue.job(
+      await client.queue.push(new Payment(data), { track: true, maxAttempts: 2, backoff: 0 }),
+    );
+    await sleep(drill.pick([1, 50, 150, 1_400, 1_600]));
+    drill.expect(`Whether ${data.label} is known`, (await job.status()) !== null, true);
+    const isCancelled = drill.chance(0.5) && (await job.cancel());
+    const outcome = await job.result().catch((error) => error.name);
+    drill.expect(`The outcome of ${data.label}`, outcome, isCancelled ? 'JobCancelledException' : data.label);
+    if (!isCancelled) succeeded.push({ id: job.id, label: data.label });
+  }
+  await worker.stop();
+  drill.expect(
+    'The payments',
+    db.prepare('select label from payments').all(),
+    succeeded.map(({ label }) => ({ label })),
+  );
+  drill.expect(
+    'The history',
+    await listHistory(client.admin, 'succeeded'),
+    succeeded.map(({ id }) => id).toReversed(),
+  );
   await client.close();
 }
 

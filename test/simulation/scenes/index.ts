@@ -3,6 +3,7 @@ import { blockedLoops } from './blocked-loops.js';
 import { crashes } from './crashes.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
+import { lazyJobs, lazyFaults } from './lazy-jobs.js';
 import { limits, orderedGroups } from './limits.js';
 import { Scene } from './scene.js';
 import { lateKeys, secrets } from './secrets.js';
@@ -42,6 +43,14 @@ export function encryptedScene(seed: number, turn: number) {
 export function blockedScene(seed: number, turn: number) {
   const { settings, events } = play([blockedLoops], seed, turn);
   return { seed, settings, events };
+}
+
+/** One in three has no faults. */
+export function lazyScene(seed: number, turn: number) {
+  const scene = play([lazyJobs], seed, 0);
+  if (turn % 3 === 0) scene.settings.isCalm = true;
+  else lazyFaults(scene);
+  return { seed, settings: scene.settings, events: scene.events };
 }
 
 /** One kind of fault keeps hitting one kind of call. */

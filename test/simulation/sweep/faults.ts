@@ -1,4 +1,5 @@
 // The kinds of faults, and the requests at which each differs from the others.
+import { mayBeLazy } from '../../../lib/contract/index.js';
 import type { Request } from '../ledger.js';
 import type { Fault } from '../plan.js';
 
@@ -17,6 +18,8 @@ const isWrite = (request: Request) => request.isWrite;
 /** A read changes nothing. Its refusal stands for its lost reply, and a crash at it is one after the write before it. */
 const changes = (request: Request) => request.isWrite || request.isFetch;
 const movesJobs = (request: Request) => request.isWrite && !/^(write|commit)$/.test(request.action);
+const createsLazyStatus = ({ text }: Request) =>
+  [...text.matchAll(/"name":"(\w+)","ifVersion":null/g)].some(([, name]) => mayBeLazy(name));
 
 export const FAULTS: Record<string, Kind> = {
   refuse: { fault: { type: 'refuse' }, fits: ({ isFetch }) => !isFetch },
@@ -30,8 +33,11 @@ export const FAULTS: Record<string, Kind> = {
     fault: { type: 'freeze', ms: STALL_MS, isEarly: false },
     fits: (each, next) => each.isFetch || (each.isWrite && (next?.followsCode ?? true)),
   },
-  // A record's version stops a late write.
-  'late-request': { fault: { type: 'late-request', ms: STALL_MS }, fits: movesJobs },
+  // A record's version stops any other late write.
+  'late-request': {
+    fault: { type: 'late-request', ms: STALL_MS },
+    fits: (each) => movesJobs(each) || createsLazyStatus(each),
+  },
   outage: {
     fault: { type: 'refuse', forMs: OUTAGE_MS },
     fits: (each) => movesJobs(each) || (each.isWrite && each.followsCode),

@@ -3,7 +3,7 @@ import type { Request } from '../ledger.js';
 import type { Story } from './stories.js';
 
 const FEATURES = /kinetis:(key|batch|debounce|steps)\b|steps-child|"schedule"|bullmq/g;
-const STAGES = /kinetis:[a-z-]+|"state":"\w+"|"put":null/g;
+const STAGES = /kinetis:[a-z-]+|"state":"\w+"|"put":null|"keptMs"|"marks":\[\{|"lazy"/g;
 
 const partsOf = (text: string, pattern: RegExp) => [...new Set(text.match(pattern))].sort().join();
 const stepOf = ({ action, call, text, firing }: Request) =>

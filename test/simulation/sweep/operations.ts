@@ -42,6 +42,9 @@ export const OPERATIONS: Record<string, Operation> = {
   rescheduleById: call('reschedule'),
   promote: call('reschedule', { promotes: true }),
   clear: call('clear'),
+  readStatus: call('status', { times: 12 }),
+  listHistory: call('history'),
+  awaitResult: call('result'),
   clearHistory: call('wipeHistory'),
 
   retry: call('retry'),

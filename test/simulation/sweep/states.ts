@@ -116,6 +116,65 @@ const JOBS: Record<string, State> = {
   untrackedChain: { work: many('chain', [job(DELAY), named('last', job(TRACK))]), operations: 'cancel' },
 };
 
+const SHORT_HISTORY = { history: { maxAgeSeconds: 2 } };
+/** An operator's request takes 100 ms, so a worker sends several between two of them. */
+const FAR_OPERATOR = { distant: 'ops', workerLagMs: 50 };
+const onOneServer = (states: Record<string, State>) =>
+  Object.fromEntries(
+    Object.entries(states).map(([name, state]) => [name, { ...state, profiles: 'one-server' }]),
+  );
+
+/** A plain tracked job has no record here until something happens to it. A stall outlasts the short history. */
+const LAZY = onOneServer({
+  lazyDelayed: {
+    work: push(job({ ...TRACK, ...DELAY })),
+    settings: SHORT_HISTORY,
+    is: 'waiting',
+    operations: 'cancel reschedule removeWaiting clear awaitResult',
+  },
+  /** It ends a moment after the operation, and before its run is long enough for a record. */
+  lazyRunning: {
+    work: push(job({ ...TRACK, delaySeconds: 0.8 }, { ms: 240 })),
+    settings: SHORT_HISTORY,
+    is: 'running',
+    operations: 'run+cancel awaitResult',
+  },
+  lazyWithProgress: {
+    work: push(job({ ...TRACK, maxAttempts: 3, delaySeconds: 1.1 }, { hasProgress: true })),
+    settings: { ...SHORT_HISTORY, ...FAR_OPERATOR },
+    operations: 'run+readStatus',
+  },
+  lazyFailing: {
+    work: push(job({ ...TRACK, maxAttempts: 3, backoff: 1 }, THROWS)),
+    settings: SHORT_HISTORY,
+    operations: 'run',
+  },
+  lazyPrefetched: {
+    work: many('pushMany', [named('first', job({}, LONG)), job({ ...TRACK, maxAttempts: 3 })]),
+    settings: { ...SHORT_HISTORY, workers: 1, concurrency: 1, prefetch: 2 },
+    is: 'waiting',
+    operations: 'run cancel',
+  },
+  lazyChunk: {
+    work: push(job({ ...TRACK, maxAttempts: 3, delaySeconds: 0.8 }, { class: 'chunk' })),
+    settings: { ...SHORT_HISTORY, hasChunks: true },
+    operations: 'run+cancel',
+  },
+  /** Its successes are outcomes and records. */
+  lazyHistory: {
+    work: many('pushMany', [
+      job(TRACK),
+      named('keyed', job({ ...TRACK, ...KEY }, { ms: 30 })),
+      named('other', job(TRACK, { ms: 60 })),
+      named('last', job(TRACK, { ms: 90, hasProgress: true })),
+    ]),
+    settings: { history: { maxCount: 2 } },
+    operations: 'run+listHistory clearHistory',
+  },
+  /** Its own retention gives it a record from its push on. */
+  notLazy: { work: push(job({ track: { retentionSeconds: 600 } }, LONG)), operations: 'run+cancel' },
+});
+
 const KEYS: Record<string, State> = {
   keyed: { work: push(job(KEY, LONG)), operations: 'run+drop join replace' },
   keyedWaiting: {
@@ -465,6 +524,7 @@ const BULLMQ: Record<string, State> = {
 
 export const STATES = {
   ...JOBS,
+  ...LAZY,
   ...KEYS,
   ...STEPS,
   ...FAMILIES,

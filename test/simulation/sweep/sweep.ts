@@ -9,7 +9,7 @@ import { momentsIn } from './moments.js';
 import { STORIES, type Story } from './stories.js';
 
 /** Every worker trims the history, whatever its jobs do. */
-const TRIMMING = /trim|^(list|listExcess|removeExpired|count)\(\)$/;
+const TRIMMING = /trim|^(list(Excess|Places|Outcomes|OldestOutcomes)?|removeExpired|count(Outcomes)?)\(\)$/;
 
 /** A kind of fault and the number of its request, as in `refuse@57`. */
 type Hit = string;
