@@ -133,7 +133,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('keys/logic', 'runs the last replacement once after a running job (tracked: true)'),
   },
   'the history drops the only copy of an unsettled outcome': {
-    patches: [code('features/tracking/claim', 'isFinal ? remembered', 'false ? remembered')],
+    patches: [code('features/tracking/claim', 'needsCopy(expected) ? remembered', 'false ? remembered')],
     caughtBy: caughtBy(
       'keys/ownership',
       'does not repeat a job that succeeds and leaves the history before it is settled',
