@@ -310,7 +310,9 @@ class LeasedJob {
 
 async function push(options: PushOptions = {}, pushed: LeasedJob = new LabelledJob('a'), features = {}) {
   const fixture = new FeatureFixture({ jobs: backend, state: backend }, features);
-  return (await fixture.queue.push(pushed, { queue, track: true, ...options }))!;
+  // With its own retention, every job has a record.
+  const track = { retentionSeconds: 3_600 };
+  return (await fixture.queue.push(pushed, { queue, track, ...options }))!;
 }
 
 const statusOf = async (id: string) => (await backend.stateStore().read('job', [id])).records[0]!;

@@ -15,7 +15,9 @@ import { deleteKeys, plainClient, redisTestUrl } from '../../support/redis/serve
 import { isTested } from '../../support/servers.js';
 import { blockEventLoop } from '../../support/time.js';
 
-async function open(options = {}) {
+const WITH_RECORD = { retentionSeconds: 3_600 };
+
+async function openWith(track, options = {}) {
   const [prefix, client] = [`kinetis_test_${randomBytes(6).toString('hex')}`, plainClient()];
   const backend = await redis({ url: redisTestUrl().href, prefix, ...LONG_TIMEOUT, ...options })(
     testBackendContext(),
@@ -39,7 +41,7 @@ async function open(options = {}) {
     backend,
     process,
     records: producer.connection.feature(Tracker).records,
-    push: async (label, more?) => producer.queue.job(await producer.push(label, more)),
+    push: async (label, more?) => producer.queue.job(await producer.push(label, { track, ...more })),
     breakIndex: () =>
       Promise.all([0, 1, 2, 3].map((shard) => client.set(`${prefix}:state:{${shard}}:expiry`, 'text'))),
     settled: (delayed = 0) =>
@@ -56,7 +58,15 @@ const afterReserve = (then) => async (name, call) => {
   return result;
 };
 
-describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue', () => {
+const isAck = (name, [change]) =>
+  name === 'commit' ? change.settle !== undefined : name === 'settle' && change[0].outcome !== undefined;
+
+describe.runIf(isTested('redis')).for([
+  ['a lazy job', true],
+  ['a job with a record', WITH_RECORD],
+])('tracking %s inside the requests of a Redis queue', ([, track]) => {
+  const open = (options?) => openWith(track, options);
+
   it.for([['default'], ['empty', 'default']])('claims with the reserve (%s first)', async (queues) => {
     const { process, push, settled } = await open();
     const job = await push('a', { metadata: { note: ',"attempts":0,' } });
@@ -75,7 +85,7 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
   it('keeps a cancellation that comes just before the ack, and acks the other jobs', async () => {
     const { process, push, settled } = await open();
     const [a, b] = [await push('a'), await push('b')];
-    const worker = process(async (name, call) => (name === 'commit' && (await a.cancel()), call()));
+    const worker = process(async (name, call, args) => (isAck(name, args) && (await a.cancel()), call()));
     worker.start({ concurrency: 4 });
     await settled();
     expect([await a.status(), await b.status()]).toMatchObject([
@@ -89,7 +99,7 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     const { backend, process, push, records } = await open();
     const { id } = await push('a');
     const steal = () => records.update(id, (record) => ({ ...record, run: 'other' }));
-    await process(async (name, call) => (name === 'commit' && (await steal()), call()))
+    await process(async (name, call, args) => (isAck(name, args) && (await steal()), call()))
       .worker({ once: true })
       .run();
     expect(await backend.count('default')).toMatchObject({ delayed: 1 });
@@ -128,50 +138,10 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
     expect(await job.status()).toMatchObject({ attempts: 0 });
   });
 
-  it('runs one of two copies that arrive together', async () => {
-    const { backend, process, settled } = await open();
-    await process((name, call, [change]) =>
-      name === 'commit' ? call().finally(() => backend.store(change.store)) : call(),
-    ).push('a');
-    const worker = process();
-    const done = deferred();
-    worker.handler = () => done.promise;
-    worker.start({ concurrency: 4 });
-    await waitFor('a requeue', () => worker.logged('job.given-back')[0]);
-    done.resolve();
-    await settled(1);
-    expect(worker.begun).toEqual(['a']);
-  });
-
-  it('stores no job whose record is rejected', async () => {
-    const { backend, breakIndex, push } = await open();
-    await breakIndex();
-    const ends = await Promise.allSettled([push('a'), push('b', { track: false })]);
-    expect(ends).toMatchObject([{ status: 'rejected' }, { status: 'fulfilled' }]);
-    expect(await backend.count('default')).toMatchObject({ ready: 1 });
-  });
-
-  it('keeps the records in the state store of a plain wrapper that sends its jobs elsewhere', async () => {
-    const [jobs, state] = [await open(), await open()];
-    const wrapper = wrap(jobs.backend, { stateStore: state.backend.stateStore });
-    const producer = new FeatureFixture({ jobs: wrapper, state: wrapper }, { track: true });
-    onTestFinished(() => producer.stop());
-    expect(await producer.queue.job(await producer.push('a')).status()).toMatchObject({ state: 'waiting' });
-  });
-
-  it('sends every record through a store whose lookUp() is hidden', async () => {
-    const { backend, push } = await open();
-    const store = Object.assign(backend.stateStore(), { lookUp: undefined });
-    const [read, write] = [vi.spyOn(store, 'read'), vi.spyOn(store, 'write')];
-    expect(await (await push('a')).status()).toMatchObject({ state: 'waiting' });
-    expect(write).toHaveBeenCalled();
-    expect(read).toHaveBeenCalled();
-  });
-
   it('records a success before a prefetched job takes its slot', async () => {
     const { process, push, records, settled } = await open();
     for (let count = 0; count < 10; count += 1) await push('a');
-    const worker = process(async (name, call) => (name === 'commit' && (await sleep(10)), call()));
+    const worker = process(async (name, call, args) => (isAck(name, args) && (await sleep(10)), call()));
     const states = new Set();
     let previous;
     worker.handler = async ({ id }) => {
@@ -200,4 +170,47 @@ describe.runIf(isTested('redis'))('tracking inside the requests of a Redis queue
       });
     },
   );
+});
+
+describe.runIf(isTested('redis'))('tracking with records on Redis', () => {
+  it('runs one of two copies that arrive together', async () => {
+    const { backend, process, settled } = await openWith(WITH_RECORD);
+    await process((name, call, [change]) =>
+      name === 'commit' ? call().finally(() => backend.store(change.store)) : call(),
+    ).push('a', { track: WITH_RECORD });
+    const worker = process();
+    const done = deferred();
+    worker.handler = () => done.promise;
+    worker.start({ concurrency: 4 });
+    await waitFor('a requeue', () => worker.logged('job.given-back')[0]);
+    done.resolve();
+    await settled(1);
+    expect(worker.begun).toEqual(['a']);
+  });
+
+  it('stores no job whose record is rejected', async () => {
+    const { backend, breakIndex, push } = await openWith(WITH_RECORD);
+    await breakIndex();
+    const ends = await Promise.allSettled([push('a'), push('b', { track: false })]);
+    expect(ends).toMatchObject([{ status: 'rejected' }, { status: 'fulfilled' }]);
+    expect(await backend.count('default')).toMatchObject({ ready: 1 });
+  });
+
+  it('keeps the records in the state store of a plain wrapper that sends its jobs elsewhere', async () => {
+    const [jobs, state] = [await openWith(true), await openWith(true)];
+    const wrapper = wrap(jobs.backend, { stateStore: state.backend.stateStore });
+    const producer = new FeatureFixture({ jobs: wrapper, state: wrapper }, { track: true });
+    onTestFinished(() => producer.stop());
+    expect(await producer.queue.job(await producer.push('a')).status()).toMatchObject({ state: 'waiting' });
+  });
+
+  it('sends every record through a store whose lookUp() is hidden', async () => {
+    const { backend, process } = await openWith(true);
+    const store = Object.assign(backend.stateStore(), { lookUp: undefined });
+    const [read, write] = [vi.spyOn(store, 'read'), vi.spyOn(store, 'write')];
+    const producer = process();
+    expect(await producer.queue.job(await producer.push('a')).status()).toMatchObject({ state: 'waiting' });
+    expect(write).toHaveBeenCalled();
+    expect(read).toHaveBeenCalled();
+  });
 });
