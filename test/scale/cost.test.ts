@@ -168,7 +168,10 @@ for (const [backend, openMeter] of Object.entries(METERS)) {
       beforeAll(async () => {
         for (const site of sites) await site.addSchedules();
         const workers = [
-          { queues: ['default', 'chunks', 'later', 'in-order', ...Object.keys(BACKLOGS)], concurrency: 10 },
+          {
+            queues: ['default', 'brief', 'chunks', 'later', 'in-order', ...Object.keys(BACKLOGS)],
+            concurrency: 10,
+          },
           ...(isSql ? [{ connection: 'broker', queues: ['default'] }] : []),
         ];
         applications = await Promise.all(sites.map((site) => site.boot(workers, { hasOutbox: isSql })));

@@ -41,10 +41,10 @@ export async function luaCatalog(): Promise<Catalog> {
   const scripts = [
     ...Object.keys(SCRIPTS).map((name) => ({ ...SCRIPTS[name], name: `lua/${name}` })),
     ...Object.keys(STATE_SCRIPTS).map((name) => ({ ...STATE_SCRIPTS[name], name: `lua/state/${name}` })),
-  ];
+  ].sort((a, b) => Number(a.name === 'lua/keepOutcomes') - Number(b.name === 'lua/keepOutcomes'));
   return {
     names: scripts.map(({ name }) => name),
-    // A commit can be joined with a fetch, and then has the name of the fetch.
+    // A commit or an ack with outcomes can be joined with a fetch, and then has the name of the fetch.
     nameOf: (text) => scripts.find(({ source }) => text.includes(source))?.name ?? firstWords(text),
   };
 }

@@ -1,4 +1,5 @@
 // What the test does on both sites. Except for the inbox, it uses only the public API of release 0.4.0.
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { PushOptions } from '../../lib/index.js';
@@ -90,6 +91,8 @@ async function clearSmallQueue({ queue }: Application): Promise<void> {
 export const SAME_WORK: Record<string, Scenario> = {
   'plain jobs': runJobs({ track: false }),
   'tracked jobs': runJobs({}),
+  'tracked jobs with records': runJobs({ track: { retentionSeconds: DAY } }),
+  'tracked jobs whose outcomes soon expire': runJobs({ queue: 'brief' }),
   'delayed jobs': runJobs({ delaySeconds: 0.05, priority: 1 }),
   retries: runJobs({ maxAttempts: 2, backoff: 0 }, failOnce),
   'failures of plain jobs': runJobs({ track: false }, fail),
@@ -114,6 +117,22 @@ export const SAME_WORK: Record<string, Scenario> = {
   async 'cancelling a ready job'({ queue }) {
     for (const options of [{ queue: 'plain' }, { queue: 'ordered', group: 'tenant-1' }])
       expect(await queue.job(await queue.push(succeed, options)).cancel()).toBe(true);
+  },
+
+  async 'cancelling a running job'({ site, queue }) {
+    const started = Promise.withResolvers<void>();
+    const { job, ran } = site.handler(({ signal }) => (started.resolve(), once(signal, 'abort')));
+    const id = await queue.push(job);
+    await started.promise;
+    expect(await queue.job(id).cancel()).toBe(true);
+    await ran(1);
+  },
+
+  async 'statuses and pages of the history'({ queue, admin }) {
+    const { cursor } = await admin.history.list({ queue: 'default' });
+    const { jobs } = await admin.history.list({ queue: 'default', cursor });
+    const waiting = await queue.push(succeed, { queue: 'plain' });
+    for (const id of [waiting, ...jobs.map((job) => job.id)]) await queue.job(id).status();
   },
 
   async 'retrying and forgetting a failed job'({ admin }) {
@@ -275,6 +294,7 @@ export const COUNTING: Record<string, Scenario> = {
   'liveWorkersCheck()': ({ health }) => health.liveWorkersCheck('workers', PATIENT),
   'demand()': ({ admin }) => admin.demand({ maxAgeSeconds: 0 }),
   'a scrape': ({ scraper }) => scraper.collect(),
+  'history.counts()': ({ admin }) => admin.history.counts('default'),
   'metrics()': ({ admin }) => admin.metrics('default'),
   async 'the pauses and overrides that findings() names'({ queue }) {
     const reader = queue.connection.backend.limitControls().interventions;
@@ -291,6 +311,7 @@ export const COUNTING: Record<string, Scenario> = {
 export const FLEET_JOBS: Record<string, (n: number) => PushOptions> = {
   plain: () => ({ track: false }),
   tracked: () => ({}),
+  recorded: () => ({ track: { retentionSeconds: DAY } }),
   failing: () => ({}),
   grouped: (n) => ({ queue: 'fleet-groups', group: `tenant-${n % 10}` }),
   'rate-limited': () => ({ queue: 'fleet-rate', track: false }),

@@ -127,7 +127,7 @@ export class Site {
       url: this.meter.url,
       ...(isPlain ? { stateStore: false } : { track: true, monitoring: true, limits: LIMITS }),
       // Both are full, so each job that ends displaces an older one.
-      history: { maxCount: this.size },
+      history: { maxCount: this.size, queues: { brief: { maxAgeSeconds: 1 } } },
       failedJobs: { maxCount: this.size, queues: { limited: { maxAgeSeconds: 1 } } },
       commandTimeoutMs: 60_000,
     };
@@ -144,7 +144,9 @@ export class Site {
       while (entries.length > 0) await queue.pushMany(entries.splice(0, 500));
     };
     const job = new Task('succeed');
-    for (const each of [job, new Task('fail'), new Story('park')]) await push(each);
+    // Half of the successes are outcomes, and half are records.
+    await push(job, (n) => (n % 2 === 0 ? {} : { uniqueKey: `done-${n}` }));
+    for (const each of [new Task('fail'), new Story('park')]) await push(each);
     await this.until('the first jobs', () => this.attempts >= 3 * this.size);
     await this.until(
       'the jobs to park',
