@@ -18,7 +18,7 @@ async function planOf(name: StatementName, analyzed: boolean, length = 200): Pro
 }
 
 /** Walks that grow with the number of jobs, and sorts of them. */
-const GROWS = /SCAN kinetis_queue_jobs|SCAN jobs|TEMP B-TREE/;
+const GROWS = /SCAN (kinetis_queue_)?(jobs|outcomes)|TEMP B-TREE/;
 
 const constantCost: StatementName[] = [
   'insert',
@@ -55,6 +55,14 @@ const constantCost: StatementName[] = [
   'bodies',
   'clearGiven',
   'countReady',
+  'removeKeeping',
+  'findStatuses',
+  'listOutcomes',
+  'listOutcomesBefore',
+  'countOutcomes',
+  'removeOutcomes',
+  'lockToMark',
+  'mark',
 ];
 
 describe('the plans of the statements on SQLite', () => {

@@ -106,7 +106,9 @@ describe.each(tested)('the plans of the statements on $server', ({ server, grows
 
   describe('with statistics', () => {
     beforeAll(async () => {
-      await backlog.all('analyze table kinetis_queue_jobs, kinetis_queue_failed_jobs');
+      await backlog.all(
+        'analyze table kinetis_queue_jobs, kinetis_queue_failed_jobs, kinetis_queue_outcomes',
+      );
     });
 
     it.each([...cases, { name: 'queues' as const }, { name: 'failedQueues' as const }])(

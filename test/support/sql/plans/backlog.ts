@@ -30,10 +30,12 @@ const OF_MYSQL = {
   now: `(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)`,
   text: (prefix: string) => `concat('${prefix}', numbers.seq)`,
   queue: `concat('q', numbers.seq % 5)`,
+  outcomeId: `lpad(numbers.seq, 32, '0')`,
   first: [
     'set session transaction isolation level read committed',
     'alter table kinetis_queue_jobs stats_auto_recalc = 0',
     'alter table kinetis_queue_failed_jobs stats_auto_recalc = 0',
+    'alter table kinetis_queue_outcomes stats_auto_recalc = 0',
   ],
   last: [],
   overriding: '',
@@ -42,7 +44,8 @@ const OF_MYSQL = {
 
 /**
  * The numbers 1 to 200,000 as rows of five queues, `seq` the number itself: half of them delayed, a thousand of these
- * due, two thousand reserved with the token `t<seq>`, five hundred of these expired, the rest ready. And failed jobs.
+ * due, two thousand reserved with the token `t<seq>`, five hundred of these expired, the rest ready. And failed jobs,
+ * and outcomes, of which ten share each time.
  */
 const FILL = {
   postgresql: {
@@ -50,8 +53,11 @@ const FILL = {
     now: '(extract(epoch from statement_timestamp()) * 1000)::bigint',
     text: (prefix: string) => `'${prefix}' || numbers.seq`,
     queue: `'q' || numbers.seq % 5`,
+    outcomeId: `lpad(numbers.seq::text, 32, '0')::uuid`,
     // The server would collect statistics by itself after a while. These tests control when it does.
-    first: ['alter table kinetis_queue_jobs set (autovacuum_enabled = off)'],
+    first: ['jobs', 'outcomes'].map(
+      (table) => `alter table kinetis_queue_${table} set (autovacuum_enabled = off)`,
+    ),
     last: ['kinetis_queue_jobs', 'kinetis_queue_failed_jobs'].map(
       (table) => `alter table ${table} alter column seq restart with ${BACKLOG + 1}`,
     ),
@@ -68,7 +74,7 @@ const FILL = {
 };
 
 function fillOf(name: keyof typeof FILL): string[] {
-  const { numbers, now, text, queue, first, last, overriding, rank } = FILL[name];
+  const { numbers, now, text, queue, outcomeId, first, last, overriding, rank } = FILL[name];
   const hour = 3_600_000;
   return [
     ...first,
@@ -94,6 +100,8 @@ function fillOf(name: keyof typeof FILL): string[] {
       numbers.seq, ${text('failed')}, ${queue}, 1, 0, 0, 0, 0, 0, '{}', 'error', 'Error', '',
       ${now} - ${20 * hour} + numbers.seq
     from ${numbers(BACKLOG / 5)}`,
+    `insert into kinetis_queue_outcomes (id, queue, finished_at, expires_at, value)
+    select ${outcomeId}, ${queue}, floor(numbers.seq / 10), ${now} + ${hour}, '[]' from ${numbers(BACKLOG / 2)}`,
     ...last,
   ];
 }
@@ -123,7 +131,8 @@ export async function openBacklog(name: keyof typeof FILL): Promise<Backlog> {
       try {
         await other.em.getConnection().execute('begin isolation level repeatable read; select 1');
         await all('alter table kinetis_queue_failed_jobs set (autovacuum_enabled = off)');
-        await all('delete from kinetis_queue_jobs; delete from kinetis_queue_failed_jobs');
+        for (const table of ['jobs', 'failed_jobs', 'outcomes'])
+          await all(`delete from kinetis_queue_${table}`);
         await all('vacuum analyze');
       } finally {
         await other.close(true);

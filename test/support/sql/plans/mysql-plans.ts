@@ -1,6 +1,6 @@
 import { MYSQL_STATEMENTS } from '../../../../lib/backends/sql/mysql-statements.generated.js';
 import { type Backlog, MOST_ROWS } from './backlog.js';
-import { HELD, type PlanValue, type PlanValues, RANGE, VALUES } from './plan-values.js';
+import { HELD, OUTCOME_PLANS, type PlanValue, type PlanValues, RANGE, VALUES } from './plan-values.js';
 
 type StatementName = keyof typeof MYSQL_STATEMENTS;
 
@@ -67,6 +67,10 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   scan: { ...RANGE, limit: 1_000 },
   bodies: { seqs: HELD },
   clearGiven: { seqs: HELD },
+  ...OUTCOME_PLANS,
+  lockToMark: { given: JSON.stringify(HELD.map((seq) => `id${seq}`)) },
+  removeKeeping: { seq: 100, token: 't100' },
+  removeHeldKeeping: { given: JSON.stringify(HELD), token: 't100', keptSeq: HELD },
 };
 
 interface TableNode {

@@ -14,6 +14,24 @@ export const HELD = Array.from({ length: 100 }, (_, index) => (index + 1) * 100)
 /** Most of the failed jobs. */
 export const RANGE: PlanValues = { after: 1_000, last: 39_000 };
 
+export const outcomeIdOf = (seq: number): string => String(seq).padStart(32, '0');
+
+const OUTCOME_IDS = { texts: Array.from({ length: 200 }, (_, index) => outcomeIdOf(77_000 + index)) };
+const MIDDLE_OUTCOME = { finishedAt: 5_000, id: outcomeIdOf(50_001), offset: 0 };
+
+/** The statements that read and remove outcomes, on every server. */
+export const OUTCOME_PLANS = {
+  findStatuses: OUTCOME_IDS,
+  listOutcomes: MIDDLE_OUTCOME,
+  listOutcomesBrief: { ...MIDDLE_OUTCOME, finishedAt: Number.MIN_SAFE_INTEGER },
+  listOutcomesBefore: MIDDLE_OUTCOME,
+  listOutcomesBeforeBrief: { ...MIDDLE_OUTCOME, finishedAt: Number.MAX_SAFE_INTEGER },
+  oldestOutcomes: {},
+  countOutcomes: { texts: QUEUES, limit: 100 },
+  removeOutcomes: OUTCOME_IDS,
+  mark: { seqs: HELD },
+};
+
 /** What statements of every dialect take, in batches as large as the backend makes them. */
 export const VALUES: PlanValues = {
   queue: 'q1',

@@ -4,11 +4,28 @@ import { GROUP_STATEMENTS } from '../../../../lib/backends/sql/groups/statements
 import { POSTGRESQL_STATEMENTS } from '../../../../lib/backends/sql/postgresql-statements.generated.js';
 import { newJob } from '../files.js';
 import { BACKLOG, type Backlog, MOST_ROWS } from './backlog.js';
-import { forEach, HELD, type PlanValue, type PlanValues, RANGE, VALUES } from './plan-values.js';
+import {
+  forEach,
+  HELD,
+  OUTCOME_PLANS,
+  outcomeIdOf,
+  type PlanValue,
+  type PlanValues,
+  RANGE,
+  VALUES,
+} from './plan-values.js';
 
 type StatementName = keyof typeof POSTGRESQL_STATEMENTS;
 
 const held = { seq: HELD, token: HELD.map((seq) => `t${seq}`) };
+
+const kept = {
+  keptSeq: HELD,
+  keptId: HELD.map(outcomeIdOf),
+  finishedAt: forEach(1),
+  keptMs: forEach(1),
+  keptValue: forEach('\x1e[]').join(''),
+};
 
 /** The statements whose cost must not grow with the backlog, with the values that differ from the common ones. */
 export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
@@ -83,6 +100,18 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   scan: { ...RANGE, limit: 1_000 },
   bodies: { seqs: HELD },
   clearGiven: { seqs: HELD },
+  ...OUTCOME_PLANS,
+  lockToMark: { texts: HELD.map((seq) => `id${seq}`) },
+  removeKeeping: { ...held, ...kept },
+  nextKeeping: { seq: HELD, tokens: held.token, onlyToken: null, ...kept },
+  nextOneKeeping: {
+    seq: 100,
+    onlyToken: 't100',
+    id: outcomeIdOf(100),
+    finishedAt: 1,
+    keptMs: 1,
+    value: '[]',
+  },
 };
 
 interface PlanNode {
@@ -219,7 +248,7 @@ function nodesOf(plan: PlanNode): PlanNode[] {
 }
 
 function isOfBacklog(node: PlanNode): boolean {
-  return (node['Relation Name'] ?? '').endsWith('_jobs') && node['Node Type'] !== 'ModifyTable';
+  return /_(jobs|outcomes)$/.test(node['Relation Name'] ?? '') && node['Node Type'] !== 'ModifyTable';
 }
 
 function rowsRead(node: PlanNode): number {

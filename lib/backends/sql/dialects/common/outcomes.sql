@@ -50,13 +50,15 @@ from oldest cross join kinetis_queue_outcomes outcomes
 where outcomes.id = oldest.id;
 
 -- name: countOutcomes
--- Counts up to `limit` outcomes of several queues, including expired ones. The lateral join is explained in `countGroups`.
+-- Counts up to `limit` outcomes of several queues, including expired ones. The lateral join is explained in `countGroups`, and
+-- the redundant range in `reserve`.
 select count(*) as outcomes from (
   select 1 as one from /*if postgresql: unnest(:texts::text[]) as given (wanted), lateral (select 1 from */
     kinetis_queue_outcomes
     /*if sqlite: indexed by kinetis_queue_outcomes_order */ /*if mysql: force index (kinetis_queue_outcomes_order) */
   where /*if sqlite mysql: kinetis_is_given(queue) */
-    /*if postgresql: queue = wanted order by finished_at limit kinetis_limit()) as of_queue */
+    /*if postgresql: queue = wanted and queue between (select wanted) and (select wanted)
+      order by finished_at limit kinetis_limit()) as of_queue */
   limit kinetis_limit()
 ) as counted;
 
