@@ -54,6 +54,8 @@ export interface ExtendSettlement {
   readonly operation: 'extend';
   readonly receipt: Receipt;
   readonly seconds: number;
+  /** @internal The `leaseClaim` of a lazy job whose reserve has stored none. It is stale if the lease has one, or is marked. */
+  readonly claim?: string;
 }
 
 /** What a worker asks of a backend for one delivery. */

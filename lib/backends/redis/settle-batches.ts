@@ -120,7 +120,9 @@ function settleArguments(settlement: Settlement): Argument[] {
     case 'ack':
       return ['ack', token, settlement.followUps.length, ...settlement.followUps.flatMap(argumentsOf)];
     case 'extend':
-      return ['extend', token, settlement.seconds * 1_000];
+      return settlement.claim === undefined
+        ? ['extend', token, settlement.seconds * 1_000]
+        : ['claim', token, settlement.seconds * 1_000, settlement.claim];
     case 'fail':
       return [
         'fail',

@@ -128,9 +128,10 @@ export function returnOf({ changes, delaySeconds, receipt }: ReturnSettlement): 
   };
 }
 
-/** Returns the milliseconds that an extension adds to the clock. */
-export function extensionMsOf({ seconds, receipt }: ExtendSettlement): number {
-  return asSqlReceipt(receipt).isGrouped ? timedMs(delayMsOf(seconds)) : delayMsOf(seconds);
+/** Returns the named values of an extension. `ms` is added to the clock. */
+export function extensionOf({ seconds, receipt, claim }: ExtendSettlement): JobColumns {
+  const ms = asSqlReceipt(receipt).isGrouped ? timedMs(delayMsOf(seconds)) : delayMsOf(seconds);
+  return { ms, claim: claim ?? null };
 }
 
 /** Some drivers return a 64-bit integer column as a string or a bigint. */

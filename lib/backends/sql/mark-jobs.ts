@@ -15,7 +15,9 @@ export async function markJobs(
   const marked = new Set<string>();
   for (const part of partsOf(marks, MAX_REMOVALS)) {
     const byId = new Map(part.map((mark) => [mark.id, mark]));
-    const rows = (await all(session, sql.lockToMark, textList([...byId.keys()]))).filter((row) => {
+    // A worker's own mark changes nothing. The new record that this transaction holds keeps the job from ending elsewhere.
+    const find = part.every(({ isOwn }) => isOwn) ? sql.serialsOf : sql.lockToMark;
+    const rows = (await all(session, find, textList([...byId.keys()]))).filter((row) => {
       const mark = byId.get(String(row['id']));
       return mark?.queue === String(row['queue']) && mark.serial === Number(row['serial']);
     });

@@ -21,6 +21,8 @@ const MAX_BATCH = 500;
 /** Batches settlements into transactions. A reserve may take the plain acks from `batcher` (ADR 0024). */
 export class SettleBatches {
   readonly batcher: SqlBatcher<FencedSettlement, boolean>;
+  /** Jobs wait for their claims to start, so those have their own line. */
+  readonly #claims: SqlBatcher<FencedSettlement, boolean>;
   /** The unfinished settlements that may add a job to a queue, except those that wait for a lock. A reserve waits for them. */
   readonly #requeuing = new Set<FencedSettlement>();
   /** The waiting reserves, each with the settlements that it still waits for. */
@@ -32,23 +34,29 @@ export class SettleBatches {
   constructor(client: SqlClient, state: SqlStateStore, limitsConcurrency: (queue: string) => boolean) {
     this.#state = state;
     this.#limitsConcurrency = limitsConcurrency;
-    this.batcher = new SqlBatcher({
-      schedule: client.scheduleBatch,
-      maxCount: MAX_BATCH,
-      acquireTimeoutMs: state.settings.acquireTimeoutMs,
-      keyOf: ({ receipt }) => receipt.key,
-      canBeTaken: isPlainAck,
-      longestLockWaitMs: () => client.longestLockWaitMs,
-      onBlocked: (entry) => this.stopWaitingFor(entry),
-      // Other jobs must not wait for the table of outcomes, or fail with it.
-      isSuspect: (entry) => outcomeOf(entry) !== undefined,
-      isOfOneRequest: lacksTable,
-      run: (entries, timeoutMs) => {
-        if (entries.some(outcomeOf)) state.hasBacklog = false;
-        const options = { acquireTimeoutMs: timeoutMs, isSettlement: true };
-        return client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), options);
-      },
-    });
+    const newBatcher = () =>
+      new SqlBatcher<FencedSettlement, boolean>({
+        schedule: client.scheduleBatch,
+        maxCount: MAX_BATCH,
+        acquireTimeoutMs: state.settings.acquireTimeoutMs,
+        keyOf: ({ receipt }) => receipt.key,
+        canBeTaken: isPlainAck,
+        longestLockWaitMs: () => client.longestLockWaitMs,
+        onBlocked: (entry) => this.stopWaitingFor(entry),
+        // Other jobs must not wait for the table of outcomes, or fail with it.
+        isSuspect: (entry) => outcomeOf(entry) !== undefined,
+        isOfOneRequest: lacksTable,
+        run: (entries, timeoutMs) => {
+          if (entries.some(outcomeOf)) state.hasBacklog = false;
+          const options = { acquireTimeoutMs: timeoutMs, isSettlement: true };
+          return client.sessionUnlessBlocked(
+            (session, dialect) => settle(session, dialect, entries),
+            options,
+          );
+        },
+      });
+    this.batcher = newBatcher();
+    this.#claims = newBatcher();
   }
 
   settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
@@ -80,11 +88,13 @@ export class SettleBatches {
 
   close(): void {
     this.batcher.close();
+    this.#claims.close();
   }
 
   #add(entry: FencedSettlement): Promise<SettleOutcome> {
     const { operation } = entry.settlement;
-    const outcome = this.batcher.add(entry).then(
+    const batcher = 'claim' in entry.settlement ? this.#claims : this.batcher;
+    const outcome = batcher.add(entry).then(
       (applied) => this.#resultOf(entry, applied),
       (error) => notSettled(error, `${operation}()`),
     );

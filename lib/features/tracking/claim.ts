@@ -5,6 +5,7 @@ import {
   JobCancelledException,
   LeaseLostException,
   type QueuedJob,
+  type ReserveClaim,
   type WireValue,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -73,6 +74,8 @@ export interface ClaimOptions {
   readonly capabilities: Capabilities;
   /** It is false if the backend cannot tell without a scan. */
   isAmongFailedJobs(job: QueuedJob): Promise<boolean>;
+  /** Stores a claim with the lease of a lazy job, and returns whether it has. It never rejects. */
+  claimLease(job: QueuedJob, claim: ReserveClaim): Promise<boolean>;
   onError(delivery: HeldDelivery, error: unknown): void;
 }
 
@@ -153,8 +156,16 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#taken = value;
     const { poll } = this.#records;
     if (!isLazy || poll.isAwaited(id)) poll.publish(id, this.#view);
-    poll.add(id, this);
+    if (!this.#hasEnded) poll.add(id, this);
     return true;
+  }
+
+  /** Like `adopt()`, for a lazy job whose reserve could not claim it. A mark since then makes this fail. */
+  async claimLease(): Promise<boolean> {
+    const { worker, appVersion, claimLease } = this.#options;
+    const fields = { startedAt: Date.now(), run: this.#run, claimMs: this.lengthMs, worker, appVersion };
+    const granted = { fields, requestedAt: performance.now(), claimedAt: undefined };
+    return (await claimLease(this.job, fields)) && this.adopt(granted);
   }
 
   #fresh(): JobRecord {

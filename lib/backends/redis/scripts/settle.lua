@@ -9,6 +9,7 @@
 --   fail:   the failure as JSON, a spare id in case the job's id is missing or in use, and the ms for which its
 --           group is held (or empty)
 --   extend: ms from now
+--   claim:  the same, and the claim of a lazy job
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
 -- @include packed, locators-key, now, member, locate, ready, groups, group-hold, store-job, failed, notes, ended, delivery, end-job, when-full
@@ -86,6 +87,20 @@ function settle.extend(token, i, member)
 end
 
 local applied = {}
+
+-- Only a locator with the score 0 has neither a claim nor a mark.
+function settle.claim(token, i, member)
+  local id = member and string.match(member, '^q1' .. string.rep('|[^|]*', 9) .. '|([^|]*)')
+  local name = group_of(token) and 'group-leased' or 'leased'
+  if id and redis.pcall('HGET', LOCATORS, id) == locator_of(name, '0', token) then
+    redis.call('HSET', LOCATORS, id, locator_of(name, ARGV[i + 1], token))
+    settle.extend(token, i, member)
+  else
+    applied[#applied] = 0
+  end
+  return i + 2
+end
+
 local i = 3
 while i <= #ARGV do
   local token = ARGV[i + 1]

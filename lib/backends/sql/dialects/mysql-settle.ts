@@ -5,7 +5,7 @@ import {
   UnserializableJobException,
 } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
-import { encodeStoredBody, extensionMsOf, printable, returnOf } from '../job-row.js';
+import { encodeStoredBody, extensionOf, printable, returnOf } from '../job-row.js';
 import { storedStackOf } from '../stored-stack.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
 import { type FencedSettlement, groupsOf, outcomeOf } from './sql-dialect.js';
@@ -26,7 +26,9 @@ export async function settleOnMysql(
     const held = new Map(rows.map((row) => [`${String(row['seq'])}:${String(row['token'])}`, row]));
     const applies = (entry: FencedSettlement): boolean => {
       const row = held.get(entry.receipt.key);
-      return row !== undefined && (outcomeOf(entry) === undefined || isTrue(row['has_claim']));
+      if (row === undefined) return false;
+      if ('claim' in entry.settlement) return isTrue(row['is_unclaimed']);
+      return outcomeOf(entry) === undefined || isTrue(row['has_claim']);
     };
     const current = entries.filter(applies);
     const { removals, failures, returns, extensions } = groupsOf(current, retention);
@@ -34,7 +36,9 @@ export async function settleOnMysql(
     const returned = returns.map(({ settlement, receipt: { seq } }) => ({ seq, ...returnOf(settlement) }));
     const extended = extensions.map(({ settlement, receipt: { seq } }) => ({
       seq,
-      ms: extensionMsOf(settlement),
+      ...extensionOf(settlement),
+      // Some versions of MariaDB read a JSON null as text.
+      claim: settlement.claim,
     }));
     await runWithList(session, server, sql.fail, failed, shortened);
     await runWithList(session, server, sql.removeAll, sortedSeqs([...removals, ...failures]));

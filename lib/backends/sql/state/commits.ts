@@ -58,16 +58,21 @@ export function applyChanges(
   reserve?: SharedReserve,
 ): Promise<Applied> {
   const { session, state } = attempt;
-  if (
-    !(state instanceof PostgresqlState) ||
-    changes.some(({ isGrouped, marks }) => isGrouped || marks?.length)
-  )
+  if (!(state instanceof PostgresqlState) || !fitOneStatement(changes))
     return inTransaction(attempt, changes, reserve);
   const { writes, owners } = inLockOrder(changes.map((change) => change.writes));
   const ids = owners.map((owner) => changes[owner]?.ack?.receipt.seq ?? owner);
   const records = recordValues(writes, ids, attempt.wasBlocked ? 1 : SHORT_LOCK_WAIT_MS);
   if (reserve || changes[0]?.ack) return inNextStatement(session, state, changes, records, reserve);
   return inCommitStatement(session, state, changes, records);
+}
+
+/** The statement `commit` can check marks, but not while it changes jobs. */
+function fitOneStatement(changes: readonly SqlCommit[]): boolean {
+  if (changes.some(({ isGrouped }) => isGrouped)) return false;
+  const marks = changes.flatMap((change) => change.marks ?? []);
+  const changesJobs = changes.some(({ store, remove }) => store.length > 0 || remove !== undefined);
+  return marks.length === 0 || (!changesJobs && marks.every(({ isOwn }) => isOwn));
 }
 
 async function inNextStatement(
@@ -109,8 +114,12 @@ async function inCommitStatement(
   const removals = changes.flatMap(({ remove }, removeOwner) =>
     remove ? { removeOwner, removeQueue: remove.queue, removeId: remove.id } : [],
   );
-  const statement = sql[`commit${jobs.length > 0 ? 'Storing' : ''}${removals.length > 0 ? 'Removing' : ''}`];
-  Object.assign(records, listsOf(removals), listsOf(jobs.map((job) => columnsOf(job, ''))), {
+  const checks = changes.flatMap(({ marks = [] }, markOwner) =>
+    marks.map(({ id, serial }) => ({ markOwner, markId: id, markSerial: serial })),
+  );
+  const variant = `${jobs.length > 0 ? 'Storing' : ''}${removals.length > 0 ? 'Removing' : ''}` as const;
+  const statement = sql[`commit${checks.length > 0 ? 'Checking' : variant}`];
+  Object.assign(records, listsOf(checks), listsOf(removals), listsOf(jobs.map((job) => columnsOf(job, ''))), {
     sentAt: Date.now(),
     jobOwner: changes.flatMap(({ store }, owner) => store.map(() => owner)),
     body: queue.bodiesOf(jobs),

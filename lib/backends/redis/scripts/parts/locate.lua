@@ -1,5 +1,5 @@
 -- The hash `locators` maps the id of a keyed or tracked job to '<name of a key> <score> <value without the body>'. The value
--- of a reserved job is its token, and its score is the claim of that reserve, or 0. A search has a fallback for a missing locator,
+-- of a reserved job is its token, and its score is its claim, 'marked' or 0. A search has a fallback for a missing locator,
 -- so an error in writing one is ignored. See ADR 0060.
 
 -- Call after `value` was added to a sorted set. `job` is nil if the member is malformed.

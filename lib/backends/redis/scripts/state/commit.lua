@@ -3,8 +3,8 @@
 -- There is one such key for each shard, and then `pending` of the queue, if there is one. Other keys are derived.
 -- ARGV: a notification (a channel, a space and the queue, or empty), and then the commits (see parts/commits.lua). Each has
 --   1 if it adds a job or a record, which a full server rejects, and otherwise 0
---   'push', and the fields 1 to 9 that its jobs share. Or 'store', and the id of a job to remove (or empty). Or 'mark', and the
---   argument of parts/mark-job.lua.
+--   'push', and the fields 1 to 9 that its jobs share. Or 'store', and the id of a job to remove (or empty). Or 'mark' or
+--   'check', and the argument of parts/mark-job.lua. A check is the mark of the job's own worker.
 --   the numbers of arguments that its new records and its other writes take
 --   its new records (see parts/new-records.lua), and its other writes (see parts/commits.lua)
 --   for each job, the id and the body, or the 8 values of ../parts/store-job.lua after 'store'
@@ -37,12 +37,18 @@ local function push(shared_fields, first, last, taken)
       redis.pcall('HSET', base .. 'locators', unpack(locators))
     end
   end
-  return 1
+end
+
+-- The usual case of a check, which then needs no code for other kinds of jobs.
+local function is_running(target)
+  local id, serial = match(target, '(%S+) (%S+)')
+  local token = match(call('HGET', base .. 'locators', id) or '', '^leased %S+ (.*)')
+  return token and match(call('HGET', base .. 'running', token) or '', '^q1|[^|]*|([^|]*)') == serial
 end
 
 local function open_queue()
   -- @include any-job, ../../parts/store-job, replace-job, mark-job
-  return { store = replace_job, mark = mark_job, tidy = tidy }
+  return { store = replace_job, mark = mark_job, check = mark_job, tidy = tidy }
 end
 
 local function commit(at, last)
@@ -55,9 +61,13 @@ local function commit(at, last)
   if when_full and is_new then return when_full end
 
   -- The jobs come first. If the script stops midway, no record may describe a job that was not stored.
-  local is_push = action == 'push' or action == 'merged'
-  if not is_push then queue = queue or open_queue() end
-  local outcome = (is_push and push or queue[action])(target, jobs, last, taken)
+  local outcome = 1
+  if action == 'push' or action == 'merged' then
+    push(target, jobs, last, taken)
+  elseif action ~= 'check' or not is_running(target) then
+    queue = queue or open_queue()
+    outcome = queue[action](target, jobs, last, taken)
+  end
   if outcome == 1 or outcome == 2 then
     create_records(lists, writes - 1)
     apply_writes(writes, jobs - 1)

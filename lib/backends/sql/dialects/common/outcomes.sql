@@ -73,8 +73,14 @@ select seq, id, queue, serial
 from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
 where kinetis_is_given(id) /*if postgresql: for update nowait */;
 
+-- name: serialsOf
+-- Like `lockToMark`, without a lock.
+select seq, id, queue, serial
+from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */ /*if mysql: force index (kinetis_queue_jobs_id) */
+where kinetis_is_given(id);
+
 -- name: mark
--- Takes the claims from rows that this transaction has locked. A waiting job gets a serial that no first delivery follows.
+-- Empties the claims of rows that this transaction has locked. A waiting job gets a serial that no first delivery follows.
 update kinetis_queue_jobs /*if mysql: force index (primary) */
-set claim = null, serial = case when token is null then serial + 2 else serial end
+set claim = '', serial = case when token is null then serial + 2 else serial end
 where kinetis_seq_is_given();

@@ -87,7 +87,7 @@ returning
 
 -- name: remove
 -- Deletes a job, if its lease still holds. An ack with an outcome applies only while the lease has its claim.
-delete from kinetis_queue_jobs where seq = :seq and token = :token /*if keeping: and claim is not null */;
+delete from kinetis_queue_jobs where seq = :seq and token = :token /*if keeping: and claim <> '' */;
 
 -- name: keep
 -- Appends an outcome.
@@ -111,10 +111,10 @@ set
 where seq = :seq and token = :token;
 
 -- name: extend
--- Extends a lease that still holds, to ms from now.
+-- Extends a lease that still holds, to ms from now. claim: null, or one for a lease that must have none.
 update kinetis_queue_jobs
-set due_at = kinetis_now() + :ms
-where seq = :seq and token = :token;
+set due_at = kinetis_now() + :ms, claim = coalesce(:claim, claim)
+where seq = :seq and token = :token and (:claim is null or claim is null);
 
 -- name: fail
 -- Copies a job to the failed jobs, if its lease still holds. A job whose id is already there gets a

@@ -69,6 +69,7 @@ where not matches or (not has_row and is_check is null and (kind, name) not in (
 -- Applies changes that share no record, job or unique key. It decides which of them fail before it writes anything.
 -- If another connection then takes a name or a key, the statement fails as a duplicate, and must be sent again.
 -- Only a variant removes jobs, because a producer may lack that permission. The jobs to store are given as in `insert`.
+-- Another checks the marks of a job's own worker.
 -- Result: a row with `now`, and rows for each change that failed. `id` is a job whose key is held.
 with
   @include lockRecords,
@@ -97,6 +98,10 @@ with
   ), */
   failed as materialized (
     select owner, 'conflict' as status, null as id from found where not matches
+    /*if checking: union all
+    select owner, 'conflict', null
+    from unnest((select :markOwner::bigint[]), (select :markId::text[]), (select :markSerial::bigint[])) as given (owner, id, serial)
+    where not exists (select from kinetis_queue_jobs jobs where jobs.id = given.id and (jobs.serial = given.serial) is true offset 0) */
     /*if removing: union all
     select owner, case when state = 2 then 'unsupported' else 'conflict' end, null from waiting where coalesce(state, 2) = 2 */
     /*if storing: union all

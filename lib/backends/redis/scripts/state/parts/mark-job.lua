@@ -7,7 +7,7 @@ local function mark_job(target)
   if not found or found.job[2] ~= serial then return 0 end
   local name, value, job = found.name, found.value, found.job
   if RUNNING_OF[name] then
-    call('HSET', LOCATORS, id, locator_of(name, '0', value))
+    call('HSET', LOCATORS, id, locator_of(name, 'marked', value))
   else
     -- Its next delivery must not count as the first.
     raise(job, 2)
