@@ -36,16 +36,18 @@ export function originOf(version: string | null | undefined): Origin | undefined
 
 /** Returns a commit without derived versions, or null if it changes an outcome, which no commit can do. */
 export function withStoredVersions(change: Commit): Commit | null {
-  const { writes, checks = [], remove, settle } = change;
+  const { writes, checks = [], settle } = change;
   const derived = [...writes, ...checks].filter(({ ifVersion }) => isDerived(ifVersion));
   if (derived.length === 0) return change;
   const marks: Mark[] = [];
+  let { remove } = change;
   for (const { name: id, ifVersion } of derived) {
     const origin = originOf(ifVersion);
     if (origin?.type === 'outcome') return null;
-    // A removal and an ack check the message themselves, and leave none to mark.
-    if (origin && remove?.id !== id && settle === undefined)
-      marks.push({ id, queue: origin.queue, serial: origin.serial, isOwn: origin.type === 'leased' });
+    // An ack checks its delivery itself.
+    if (origin === undefined || settle !== undefined) continue;
+    if (remove?.id === id) remove = { ...remove, serial: origin.serial };
+    else marks.push({ id, queue: origin.queue, serial: origin.serial, isOwn: origin.type === 'leased' });
   }
   const ifAbsent = <Write extends StateCheck>(write: Write): Write =>
     isDerived(write.ifVersion) ? { ...write, ifVersion: null } : write;
@@ -55,5 +57,6 @@ export function withStoredVersions(change: Commit): Commit | null {
     writes: writes.filter((write) => !deletions.includes(write)).map(ifAbsent),
     checks: [...checks, ...deletions].map(ifAbsent),
     marks,
+    remove,
   };
 }

@@ -94,6 +94,25 @@ describeWithLazyJobs('a backend with lazy jobs', (open) => {
     expect(await find(queue, id)).toMatchObject({ state: 'reserved' });
   });
 
+  it.concurrent.for([{}, { group: 'acme' }])(
+    'adds a claim to a lease that has none and no mark (%j)',
+    async (options, context) => {
+      const queue = open(context);
+      const ids = await queue.pushMany(3, options);
+      const items: ClaimedItem[] = [];
+      while (items.length < 3) items.push(...(await queue.backend.reserve([queue.name], 3)));
+      const claiming = (claim: string) =>
+        items.map(({ receipt }): Settlement => ({ operation: 'extend', receipt, seconds: 60, claim }));
+      expect(await mark(queue, ids[1]!)).toBe('applied');
+      expect(await settle(queue, ...claiming(CLAIM))).toEqual(['applied', 'stale', 'applied']);
+      expect(await settle(queue, ...claiming('[2]'))).toEqual(['stale', 'stale', 'stale']);
+      expect(await settle(queue, SETTLEMENTS.extend(items[0]?.receipt))).toEqual(['applied']);
+      expect(await find(queue, ids[0]!)).toMatchObject({ state: 'reserved', claim: CLAIM });
+      expect(await mark(queue, ids[2]!)).toBe('applied');
+      expect(await settle(queue, ...items.map((item) => ackOf(item)))).toEqual(['applied', 'stale', 'stale']);
+    },
+  );
+
   it.concurrent.for([{}, { delaySeconds: 0.001 }, { priority: 2 }, { group: 'acme' }])(
     'marks a waiting job, which keeps its place and has no first delivery (%j)',
     async (options, context) => {

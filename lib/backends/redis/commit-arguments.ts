@@ -63,6 +63,7 @@ function addsRecord({ ifVersion, put, name }: StateWrite): boolean {
 
 function actionOf({ marks: [mark] = [], remove, store = [] }: Commit, isMerged: boolean) {
   if (mark !== undefined) return [mark.isOwn ? 'check' : 'mark', `${mark.id} ${mark.serial}`] as const;
+  if (remove?.serial !== undefined) return ['store', `${remove.id} ${remove.serial}`] as const;
   if (!isMerged && (remove !== undefined || !areSimpleJobs(store)))
     return ['store', remove?.id ?? ''] as const;
   return [isMerged ? 'merged' : 'push', store[0] ? headOf(store[0].header) : ''] as const;

@@ -11,8 +11,8 @@ export interface Commit {
   readonly writes: readonly StateWrite[];
   /** Records that must have these versions, and stay as they are. An absent one may be created during the commit. */
   readonly checks?: readonly StateCheck[] | undefined;
-  /** A job that is ready or delayed, as for `removeJob()`. Its unique key is free for `store`. */
-  readonly remove?: Pick<NewJob, 'queue' | 'id'> | undefined;
+  /** A job that is ready or delayed, as for `removeJob()`. Its unique key is free for `store`. A lazy job must still have `serial`. */
+  readonly remove?: (Pick<Mark, 'queue' | 'id'> & Partial<Pick<Mark, 'serial'>>) | undefined;
   readonly store?: readonly NewJob[] | undefined;
   /**
    * The messages of lazy jobs that `writes` gives a record. Each loses its claim, so that no ack appends its outcome. A waiting

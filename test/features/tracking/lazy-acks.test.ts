@@ -4,6 +4,7 @@ import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { connectQueue, defineJob, Job } from '../../../lib/index.js';
 import { KEY, keyed, reveals, SECRET } from '../../encryption/support.js';
 import { memoryServers } from '../../support/feature-fixture.js';
+import { waitFor } from '../../support/eventually.js';
 import { describeWithLazyJobs, LazyQueue, PlainJob, WITH_RECORD } from '../../support/lazy-jobs.js';
 import {
   backend,
@@ -73,13 +74,23 @@ describeWithLazyJobs('the ack of a lazy job', (open) => {
     expect(await queue.homesOf(ids)).toEqual(each(['outcome', 'record', '', 'record', 'outcome']));
   });
 
-  it.concurrent('is replaced by a record in a worker that prefetches', async (context) => {
+  it.concurrent('stores an outcome in a worker that prefetches', async (context) => {
     const queue = open(context);
     const ids = await queue.pushMany(30);
     queue.start((_, { label }) => label, { concurrency: 3, prefetch: 20 });
     await queue.drained();
     expect(await resultsOf(queue, ids)).toEqual(labelsUpTo(30));
+    // A job gets a record if the machine holds up its start.
+    expect(await queue.homesOf(ids)).toContain('outcome');
     expect(await queue.homesOf(ids)).not.toContain('record and outcome');
+  });
+
+  it.concurrent('is replaced by a record if the job runs for long', async (context) => {
+    const queue = open(context);
+    const job = await queue.push();
+    queue.start(() => waitFor('the record', () => queue.hasRecord(job.id)).then(() => 'done'));
+    expect(await job.result()).toBe('done');
+    expect(await queue.homeOf(job.id)).toBe('record');
   });
 
   it.concurrent('keeps the statuses of a chunk, without its cancelled job', async (context) => {

@@ -145,6 +145,22 @@ describeWithLazyJobs('a lazy job', (open) => {
       expect(await queue.homeOf(job.id)).toBe(history === 'kept' ? 'outcome' : '');
     });
 
+    it('that saw it waiting keeps the start that a crash has ended since', async (context) => {
+      const queue = open(context);
+      const [job, other] = [await queue.push('job', { maxAttempts: 3 }), queue.process()];
+      const { reached, resume } = other.stall('commit');
+      const cancelling = other.queue.job(job.id).cancel();
+      await reached;
+      const { process } = await queue.begin();
+      await queue.expireLease(process);
+      // A reserve returns the job to its queue, but takes the more urgent one.
+      await queue.push('urgent', { priority: 1 });
+      await queue.backend.reserve([queue.name], 1);
+      resume();
+      expect(await cancelling).toBe(true);
+      expect(await job.status()).toMatchObject({ state: 'cancelled', attempts: 1 });
+    });
+
     it.for([0, 5])('keeps it from starting after a slow reserve (prefetch %i)', async (prefetch, context) => {
       const queue = open(context);
       const [job, worker] = [await queue.push(), queue.process()];

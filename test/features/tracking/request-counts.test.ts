@@ -21,7 +21,7 @@ async function open() {
 
 describe.runIf(isTested('postgres'))('a tracked job on PostgreSQL', () => {
   // Notifications are throttled, so their number depends on the machine's speed.
-  it('fails in 4 requests, is retried in 5 and is cancelled in 3, apart from notifications', async () => {
+  it('fails in 5 requests, is retried in 5 and is cancelled in 3, apart from notifications', async () => {
     const { client, query } = await open();
     const id = await client.queue.push(new Failing({}));
     const isForJob = (call: unknown) => new RegExp(`${id}|failed_jobs`).test(JSON.stringify(call));
@@ -37,7 +37,7 @@ describe.runIf(isTested('postgres'))('a tracked job on PostgreSQL', () => {
     const worker = await client.workers.start({ concurrency: 1 });
     await started.promise;
     await worker.stop();
-    expect([requests(), await state()]).toEqual([4, 'failed']);
+    expect([requests(), await state()]).toEqual([5, 'failed']);
 
     query.mockClear();
     expect(await client.admin.failed.retry(id)).toBe('retried');

@@ -2,6 +2,7 @@ import {
   CLAIMABLE_FEATURES,
   type Commit,
   type CommitOutcome,
+  type Mark,
   type NewJob,
   type ReserveClaim,
 } from '../../../contract/index.js';
@@ -112,7 +113,9 @@ async function inCommitStatement(
 ): Promise<Applied> {
   const jobs = changes.flatMap(({ store }) => store);
   const removals = changes.flatMap(({ remove }, removeOwner) =>
-    remove ? { removeOwner, removeQueue: remove.queue, removeId: remove.id } : [],
+    remove
+      ? { removeOwner, removeQueue: remove.queue, removeId: remove.id, removeSerial: remove.serial ?? null }
+      : [],
   );
   const checks = changes.flatMap(({ marks = [] }, markOwner) =>
     marks.map(({ id, serial }) => ({ markOwner, markId: id, markSerial: serial })),
@@ -137,6 +140,11 @@ async function inCommitStatement(
   return { outcomes, rows: [] };
 }
 
+/** A mark checks the serial of a lazy job that is to be removed, and keeps its row locked. */
+function marksOf({ marks = [], remove }: SqlCommit): readonly Mark[] {
+  return remove?.serial === undefined ? marks : [...marks, { ...remove, serial: remove.serial }];
+}
+
 /** Runs the statements of the separate calls. If a change fails halfway, the transaction is repeated without it. */
 async function inTransaction(attempt: Attempt, changes: readonly SqlCommit[], reserve?: SharedReserve) {
   const { session, state } = attempt;
@@ -152,13 +160,9 @@ async function inTransaction(attempt: Attempt, changes: readonly SqlCommit[], re
     for (const [index, owner] of owners.entries())
       if (times[index] === null) failed.set(tried[owner], CONFLICT);
     const begun = [...left(), ...owners.flatMap((owner, index) => (times[index] ? tried[owner] : []))];
-    const marked = await markJobs(
-      session,
-      queue,
-      left().flatMap(({ marks = [] }) => marks),
-    );
+    const marked = await markJobs(session, queue, left().flatMap(marksOf));
     for (const change of left())
-      if (change.marks?.some(({ id }) => !marked.has(id))) failed.set(change, CONFLICT);
+      if (marksOf(change).some(({ id }) => !marked.has(id))) failed.set(change, CONFLICT);
     const acks = left().flatMap(({ ack }) => ack ?? []);
     const acked = acks.length === 0 ? [] : await queue.settle(session, acks);
     for (const [index, change] of left().entries()) if (acked[index] === false) failed.set(change, CONFLICT);

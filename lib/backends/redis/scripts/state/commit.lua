@@ -3,7 +3,7 @@
 -- There is one such key for each shard, and then `pending` of the queue, if there is one. Other keys are derived.
 -- ARGV: a notification (a channel, a space and the queue, or empty), and then the commits (see parts/commits.lua). Each has
 --   1 if it adds a job or a record, which a full server rejects, and otherwise 0
---   'push', and the fields 1 to 9 that its jobs share. Or 'store', and the id of a job to remove (or empty). Or 'mark' or
+--   'push', and the fields 1 to 9 that its jobs share. Or 'store', and the target of parts/replace-job.lua. Or 'mark' or
 --   'check', and the argument of parts/mark-job.lua. A check is the mark of the job's own worker.
 --   the numbers of arguments that its new records and its other writes take
 --   its new records (see parts/new-records.lua), and its other writes (see parts/commits.lua)

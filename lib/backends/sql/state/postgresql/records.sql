@@ -76,10 +76,12 @@ with
   /*if removing:
   waiting as materialized (
     select owner, seq, state
-    from unnest((select :removeOwner::bigint[]), (select :removeQueue::text[]), (select :removeId::text[])) as given (owner, queue, id)
+    from unnest(
+      (select :removeOwner::bigint[]), (select :removeQueue::text[]), (select :removeId::text[]), (select :removeSerial::bigint[])
+    ) as given (owner, queue, id, if_serial)
     left join lateral (
       select seq, state from kinetis_queue_jobs
-      where id = given.id and (queue = given.queue and (state <> 2 or token is null)) is true
+      where id = given.id and (queue = given.queue and serial = coalesce(if_serial, serial) and (state <> 2 or token is null)) is true
       for update
     ) as jobs on true
   ), */

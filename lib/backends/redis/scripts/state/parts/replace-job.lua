@@ -1,12 +1,15 @@
--- Removes the waiting job with this id, unless it is empty, and stores the jobs from ARGV[first] to ARGV[last]. It does
--- both or neither, and returns an outcome of commit.lua.
-local function replace_job(id, first, last)
+-- Removes a waiting job, and stores the jobs from ARGV[first] to ARGV[last]. It does both or neither, and returns an outcome
+-- of commit.lua. `target` is empty, or the id to remove. For a lazy job, a space and the serial that it must have follow.
+local function replace_job(target, first, last)
+  local id, serial = match(target, '^(%x+) (%d+)$')
+  id = id or target
   local duplicates, found, cursor = {}, nil, nil
   if id ~= '' then
     local ARGV = { id, '', '' }
     -- @include ../../parts/member-in, ../../parts/search
     found, cursor = search(id)
     if not found or RUNNING_OF[found.name] then return cursor and -1 or 0 end
+    if serial and found.job[2] ~= serial then return 0 end
   end
   for from = first, last, 8 * JOBS_PER_COMMAND do
     local keys, ids, size = {}, {}, 0
