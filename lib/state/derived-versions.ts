@@ -3,7 +3,7 @@
 import type { Commit, Mark, StateCheck } from '../contract/index.js';
 
 export type Origin =
-  | { readonly type: 'leased' | 'message'; readonly queue: string; readonly serial: number }
+  | { readonly type: 'leased' | 'message' | 'unclaimed'; readonly queue: string; readonly serial: number }
   | { readonly type: 'outcome'; readonly queue: string };
 
 /** Like `messageVersion()`, for a job that runs in this process. See `Mark.isOwn`. */
@@ -15,8 +15,9 @@ export function isLeased(version: string | undefined): boolean {
   return version?.startsWith('leased ') === true;
 }
 
-export function messageVersion(queue: string, serial: number): string {
-  return `message ${queue} ${serial}`;
+/** See `Mark.isUnclaimed`. */
+export function messageVersion(queue: string, serial: number, isUnclaimed: boolean): string {
+  return `${isUnclaimed ? 'unclaimed' : 'message'} ${queue} ${serial}`;
 }
 
 export function outcomeVersion(queue: string): string {
@@ -46,8 +47,9 @@ export function withStoredVersions(change: Commit): Commit | null {
     if (origin?.type === 'outcome') return null;
     // An ack checks its delivery itself.
     if (origin === undefined || settle !== undefined) continue;
-    if (remove?.id === id) remove = { ...remove, serial: origin.serial };
-    else marks.push({ id, queue: origin.queue, serial: origin.serial, isOwn: origin.type === 'leased' });
+    const { type, queue, serial } = origin;
+    if (remove?.id === id) remove = { ...remove, serial };
+    else marks.push({ id, queue, serial, isOwn: type === 'leased', isUnclaimed: type === 'unclaimed' });
   }
   const ifAbsent = <Write extends StateCheck>(write: Write): Write =>
     isDerived(write.ifVersion) ? { ...write, ifVersion: null } : write;

@@ -62,6 +62,7 @@ function addsRecord({ ifVersion, put, name }: StateWrite): boolean {
 }
 
 function actionOf({ marks: [mark] = [], remove, store = [] }: Commit, isMerged: boolean) {
+  if (mark?.isUnclaimed) return ['mark', `${mark.id} ${mark.serial} unclaimed`] as const;
   if (mark !== undefined) return [mark.isOwn ? 'check' : 'mark', `${mark.id} ${mark.serial}`] as const;
   if (remove?.serial !== undefined) return ['store', `${remove.id} ${remove.serial}`] as const;
   if (!isMerged && (remove !== undefined || !areSimpleJobs(store)))

@@ -19,6 +19,7 @@ export async function markJobs(
     const find = part.every(({ isOwn }) => isOwn) ? sql.serialsOf : sql.lockToMark;
     const rows = (await all(session, find, textList([...byId.keys()]))).filter((row) => {
       const mark = byId.get(String(row['id']));
+      if (mark?.isUnclaimed && row['claim']) return false;
       return mark?.queue === String(row['queue']) && mark.serial === Number(row['serial']);
     });
     const changed = rows.filter((row) => !byId.get(String(row['id']))?.isOwn);

@@ -21,6 +21,8 @@ export interface Mark {
   readonly queue: string;
   readonly id: string;
   readonly serial: number;
+  /** It must also still have no claim. The start of a prefetched job adds one, but keeps the serial. */
+  readonly isUnclaimed?: boolean;
   /**
    * The job's own worker sends it, and will append no outcome, so the message only needs to be checked. On SQL it must stay as it is:
    * under repeatable read, a change would fail the `complete()` of a transaction that the handler has begun.

@@ -3,7 +3,7 @@ import { type FeatureSettings, ID_PATTERN, isInMemory, type JobBody } from '../.
 import type { Keyring } from '../../encryption/index.js';
 import { LONGEST_STEPS_SECONDS } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { originOf, Records, type StateView, type Storage } from '../../state/index.js';
+import { isDerived, Records, type StateView, type Storage } from '../../state/index.js';
 import {
   isFinished,
   type JobRecord,
@@ -94,7 +94,7 @@ export class JobRecords extends Records<JobRecord> {
   /** Gives a waiting lazy job its record, so that its status stays here when its message leaves. */
   async keepApart(id: string): Promise<void> {
     await this.update(id, (status, view) =>
-      originOf(view.record?.version)?.type === 'message' && stateIn(view) === 'waiting' ? status : undefined,
+      isDerived(view.record?.version) && stateIn(view) === 'waiting' ? status : undefined,
     );
   }
 

@@ -5,6 +5,7 @@ import {
   type BuiltInStateStore,
   type ClaimedMessage,
   failedWrite,
+  FIRST_DELIVERY_SERIAL,
   mayBeLazy,
   type Outcome,
   type QueuedJob,
@@ -108,7 +109,8 @@ class LazyStatuses {
     const job = trackedJobOf(found);
     if (job?.body.track === undefined) return null;
     const status = statusOfMessage(found, job, this.#sources.freshStatusOf(job), now);
-    const version = messageVersion(job.queue, job.header.serial);
+    const { serial } = job.header;
+    const version = messageVersion(job.queue, serial, !found.claim && serial <= FIRST_DELIVERY_SERIAL);
     return { name: job.id, version, value: JSON.stringify(status), updatedAt: now };
   }
 

@@ -3,8 +3,8 @@ import { describe, expect, it, type TestContext } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { connectQueue, defineJob, Job } from '../../../lib/index.js';
 import { KEY, keyed, reveals, SECRET } from '../../encryption/support.js';
-import { memoryServers } from '../../support/feature-fixture.js';
 import { waitFor } from '../../support/eventually.js';
+import { memoryServers } from '../../support/feature-fixture.js';
 import { describeWithLazyJobs, LazyQueue, PlainJob, WITH_RECORD } from '../../support/lazy-jobs.js';
 import {
   backend,

@@ -161,6 +161,24 @@ describeWithLazyJobs('a lazy job', (open) => {
       expect(await job.status()).toMatchObject({ state: 'cancelled', attempts: 1 });
     });
 
+    it('that saw it prefetched keeps the start that has followed', async (context) => {
+      const queue = open(context);
+      const [job, worker, other] = [await queue.push(), queue.process(), queue.process()];
+      const [claim, commit] = [worker.stall('settle'), other.stall('commit')];
+      const [started, finished] = [deferred(), deferred()];
+      queue.start(() => (started.resolve(), finished.promise), { prefetch: 5 }, worker);
+      await claim.reached;
+      const cancelling = other.queue.job(job.id).cancel();
+      await commit.reached;
+      claim.resume();
+      await started.promise;
+      commit.resume();
+      expect(await cancelling).toBe(true);
+      finished.resolve();
+      await queue.drained();
+      expect(await job.status()).toMatchObject({ state: 'cancelled', attempts: 1 });
+    });
+
     it.for([0, 5])('keeps it from starting after a slow reserve (prefetch %i)', async (prefetch, context) => {
       const queue = open(context);
       const [job, worker] = [await queue.push(), queue.process()];

@@ -69,7 +69,7 @@ where @include isGivenOutcome and (queue = :queue) is true;
 
 -- name: lockToMark
 -- Locks the rows of these ids. It fails at once on a locked row, so that the rest of the batch can be sent again without it.
-select seq, id, queue, serial
+select seq, id, queue, serial, claim
 from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
 where kinetis_is_given(id) /*if postgresql: for update nowait */;
 

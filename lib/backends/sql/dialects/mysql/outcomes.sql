@@ -27,7 +27,7 @@ straight_join kinetis_queue_outcomes outcomes force index (primary) on outcomes.
 
 -- name: lockToMark
 -- Like the common `lockToMark`. given: a JSON list of ids. It leads the join, as in `pickHeld`.
-select seq, id, queue, serial
+select seq, id, queue, serial, claim
 from json_table(:given, '$[*]' columns (wanted varchar(64) character set ascii collate ascii_bin path '$')) as given
 straight_join kinetis_queue_jobs jobs force index (kinetis_queue_jobs_id) on id = given.wanted
 for update /*!80001 of jobs */ nowait;

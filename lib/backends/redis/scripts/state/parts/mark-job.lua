@@ -1,10 +1,10 @@
 -- Marks the message of a lazy job that is getting a record. `target` has its id, a space and the serial that it must have.
--- Returns an outcome of commit.lua.
+-- If a word follows, it must have no claim. Returns an outcome of commit.lua.
 local function mark_job(target)
   -- @include ../../parts/member-in, ../../parts/located
-  local id, serial = match(target, '(%S+) (%S+)')
+  local id, serial, unclaimed = match(target, '(%S+) (%S+)(.*)')
   local found = by_locator(id)
-  if not found or found.job[2] ~= serial then return 0 end
+  if not found or found.job[2] ~= serial or unclaimed ~= '' and claim_in_lease(id) then return 0 end
   local name, value, job = found.name, found.value, found.job
   if RUNNING_OF[name] then
     call('HSET', LOCATORS, id, locator_of(name, 'marked', value))
