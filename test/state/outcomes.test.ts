@@ -1,5 +1,5 @@
 // What a built-in backend does for lazy jobs (ADR 0094): the claim in a lease, the mark, and the outcomes.
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import {
   type ClaimedItem,
   type ClaimedMessage,
@@ -160,6 +160,9 @@ describeWithLazyJobs('a backend with lazy jobs', (open) => {
           await queue.pushMany(size);
           await queue.push('untracked', { track: false });
           await queue.pushMany(size + 3);
+          // On SQL, the shortest statements run only within milliseconds of the previous reserve.
+          vi.useFakeTimers({ toFake: ['performance'] });
+          context.onTestFinished(() => void vi.useRealTimers());
           const items = await reserve(queue, size === 1 ? 1 : size + 1);
           const [first] = items as [ClaimedItem];
           if (stale === 'marked') await mark(queue, idOf(first));

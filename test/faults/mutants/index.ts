@@ -1,6 +1,7 @@
 import { badJobMutants } from './bad-jobs.mutants.js';
 import { clockMutants } from './clock.mutants.js';
 import { featureMutants } from './features.mutants.js';
+import { lazyJobMutants } from './lazy-jobs.mutants.js';
 import { memoryMutants } from './memory.mutants.js';
 import type { SourceMutants } from './mutant.js';
 import { mysqlMutants } from './mysql.mutants.js';
@@ -32,6 +33,7 @@ export const sourceMutants: SourceMutants = {
   ...workerMutants,
   ...badJobMutants,
   ...featureMutants,
+  ...lazyJobMutants,
   ...stepMutants,
   ...secretMutants,
   ...simulationMutants,

@@ -42,7 +42,7 @@ export const sweepMutants: SourceMutants = {
   'an ack appends an outcome although its message is marked': mutant(
     [
       '../backends/memory/memory-backend',
-      'if (settlement.outcome !== undefined && entry.claim === null) return STALE;',
+      'if (settlement.outcome !== undefined && !entry.claim) return STALE;',
       '',
     ],
     'status-doubled',
@@ -54,12 +54,12 @@ export const sweepMutants: SourceMutants = {
     '^lazyWithProgress/',
   ),
   'a caller gives a lazy job its record without a mark': mutant(
-    ['../state/derived-versions', 'if (origin && remove?.id', "if (origin?.type === 'leased' && remove?.id"],
+    ['../state/derived-versions', 'else marks.push(', "else if (origin.type === 'leased') marks.push("],
     'status-revived',
     '^lazyDelayed/reschedule/',
   ),
   'a worker gives a lazy job its record without checking the message': mutant(
-    ['../state/derived-versions', 'if (origin && remove?.id', "if (origin?.type === 'message' && remove?.id"],
+    ['../state/derived-versions', 'else marks.push(', "else if (origin.type === 'message') marks.push("],
     'status-revived',
     '^lazyFailing/',
   ),
