@@ -234,12 +234,15 @@ it('fails a row that the heap cannot hold, without parsing it', { tags: ['no-ser
 it('keeps its rows through an outage', { tags: ['no-server'] }, async () => {
   const inbox = await openInbox();
   await inbox.insert(LAST);
-  await inbox.query('alter table kinetis_queue_inbox rename to elsewhere');
+  // A worker does not start without the table, so the outage begins later.
   await inbox.work([Note]);
+  await inbox.ran(1);
+  await inbox.query('alter table kinetis_queue_inbox rename to elsewhere');
+  await inbox.query('insert into elsewhere (name, args) values (?, ?)', [LAST.name, LAST.args]);
   await inbox.logged('inbox.failing');
   await inbox.query('alter table elsewhere rename to kinetis_queue_inbox');
   await inbox.logged('inbox.restored');
-  expect(await inbox.ran(1)).toHaveLength(1);
+  expect(await inbox.ran(2)).toEqual([new Note('last'), new Note('last')]);
 });
 
 describe('with several connections', () => {
