@@ -49,6 +49,8 @@ function isOfLazyJob(query: StateQuery | StateWrite): query is NamedQuery | Stat
   return query.kind === STATUS_KIND && 'name' in query && mayBeLazy(query.name);
 }
 
+const nameOf = ({ name }: NamedQuery): string => name;
+
 class LazyStatuses {
   readonly #sources: StatusSources;
   readonly #removals = new Batchers<string, void>((queue) => ({
@@ -70,12 +72,19 @@ class LazyStatuses {
   }
 
   async #lookUpLazy(queries: readonly StateQuery[]): Promise<StateSnapshot<Found>> {
-    const stored = await this.#sources.store.lookUp(queries.map(withoutDerivedVersion));
-    const missing = queries.filter(
-      (query, index): query is NamedQuery => stored.records[index] === null && isOfLazyJob(query),
-    );
+    const { store, outcomes } = this.#sources;
+    const lazy = queries.filter((query): query is NamedQuery => isOfLazyJob(query));
+    // Jobs that had no record at the last read probably still have none, so their two requests are sent at once.
+    const [stored, early] = await Promise.all([
+      store.lookUp(queries.map(withoutDerivedVersion)),
+      lazy.every(({ knownVersion }) => isDerived(knownVersion)) ? outcomes.find(lazy.map(nameOf)) : undefined,
+    ]);
+    const absent = new Set(queries.filter((_, index) => stored.records[index] === null));
+    const missing = lazy.filter((query) => absent.has(query));
     if (missing.length === 0) return stored;
-    const { now, records } = await this.#withoutRecords(missing.map(({ name }) => name));
+    const ids = missing.map(nameOf);
+    const found = early && missing.length === lazy.length ? early : await outcomes.find(ids);
+    const { now, records } = await this.#withoutRecords(ids, found);
     const derived = new Map<StateQuery, Found>(
       missing.map((query, index) => [query, records[index] ?? null]),
     );
@@ -86,8 +95,10 @@ class LazyStatuses {
   }
 
   /** Returns the statuses of jobs that had no record a moment ago. */
-  async #withoutRecords(ids: readonly string[]): Promise<StateSnapshot<Found>> {
-    const { now, records: found } = await this.#sources.outcomes.find(ids);
+  async #withoutRecords(
+    ids: readonly string[],
+    { now, records: found }: StateSnapshot<Outcome | ClaimedMessage | null>,
+  ): Promise<StateSnapshot<Found>> {
     const records: Found[] = found.map((each) => this.#recordOf(each, now));
     // A job gets its record before its message changes or goes. So after a second look, no job can have slipped through.
     const open = [...ids.entries()].filter(([index]) => !isUntouched(found[index]));

@@ -54,7 +54,7 @@ export const sweepMutants: SourceMutants = {
     '^lazyWithProgress/',
   ),
   'a caller gives a lazy job its record without a mark': mutant(
-    ['../state/derived-versions', 'else marks.push(', "else if (origin.type === 'leased') marks.push("],
+    ['../state/derived-versions', 'else marks.push(', "else if (type === 'leased') marks.push("],
     'status-revived',
     '^lazyDelayed/reschedule/',
   ),
