@@ -294,6 +294,12 @@ export const COUNTING: Record<string, Scenario> = {
   'liveWorkersCheck()': ({ health }) => health.liveWorkersCheck('workers', PATIENT),
   'demand()': ({ admin }) => admin.demand({ maxAgeSeconds: 0 }),
   'a scrape': ({ scraper }) => scraper.collect(),
+  async 'many callers of result()'({ queue }) {
+    const ids = await queue.pushMany(Array(25).fill(succeed), { queue: 'plain' });
+    const results = ids.map((id) => queue.job(id).result({ timeoutSeconds: 0.4 }));
+    for (const result of results) await expect(result).rejects.toMatchObject({ code: 'RESULT_TIMEOUT' });
+  },
+
   'history.counts()': ({ admin }) => admin.history.counts('default'),
   'metrics()': ({ admin }) => admin.metrics('default'),
   async 'the pauses and overrides that findings() names'({ queue }) {

@@ -28,6 +28,7 @@ const OUTCOMES = { store: failedWrite, write: failedWrite, settle: failedSettlem
 const OUTCOME_REQUESTS = {
   checkPermissions: 'checkPermissions',
   find: 'findOutcomes',
+  stillWait: 'findWaiting',
   list: 'listOutcomes',
   oldest: 'listOldestOutcomes',
   count: 'countOutcomes',

@@ -85,7 +85,7 @@ export class LazyProcess extends WorkerFixture<QueueBackend> {
     };
     const members = {
       featureOptions: { ...backend.featureOptions, stateStore: true, ...options },
-      outcomes: spied(backend.outcomes, {}, ['find', 'count', 'remove'], through),
+      outcomes: spied(backend.outcomes, {}, ['find', 'stillWait', 'count', 'remove'], through),
       stateStore: () => spied(backend.stateStore(), {}, ['lookUp', 'write', 'listPlaces'], through),
     };
     super(spied(backend, members, ['reserve', 'settle', 'commit', 'findJob'], through), jobs);

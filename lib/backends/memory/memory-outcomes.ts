@@ -1,5 +1,6 @@
 import type {
   ClaimedMessage,
+  Mark,
   NewOutcome,
   Outcome,
   OutcomeQuery,
@@ -9,6 +10,9 @@ import type {
 
 type Place = NonNullable<OutcomeQuery['after']>;
 
+/** A job whose lease has expired is ready, but does not wait until a reserve has requeued it. */
+type FindMessage = (id: string) => (ClaimedMessage & { readonly isWaiting: boolean }) | null;
+
 function compare(a: Place, b: Place): number {
   return a.finishedAt - b.finishedAt || Number(a.id > b.id) - Number(a.id < b.id);
 }
@@ -16,10 +20,10 @@ function compare(a: Place, b: Place): number {
 /** Keeps the outcomes of lazy jobs in this process. */
 export class MemoryOutcomes implements OutcomeStore {
   readonly #now: () => number;
-  readonly #findMessage: (id: string) => ClaimedMessage | null;
+  readonly #findMessage: FindMessage;
   readonly #byId = new Map<string, Outcome>();
 
-  constructor(now: () => number, findMessage: (id: string) => ClaimedMessage | null) {
+  constructor(now: () => number, findMessage: FindMessage) {
     this.#now = () => Math.floor(now());
     this.#findMessage = findMessage;
   }
@@ -37,6 +41,13 @@ export class MemoryOutcomes implements OutcomeStore {
 
   async find(ids: readonly string[]): ReturnType<OutcomeStore['find']> {
     return { now: this.#now(), records: ids.map((id) => this.#byId.get(id) ?? this.#findMessage(id)) };
+  }
+
+  async stillWait(messages: readonly Mark[]): Promise<boolean[]> {
+    return messages.map(({ id, serial }) => {
+      const found = this.#findMessage(id);
+      return found?.header?.serial === serial && found.isWaiting;
+    });
   }
 
   async list(queue: string, query: OutcomeQuery): Promise<StateSnapshot<Outcome>> {

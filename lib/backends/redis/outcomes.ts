@@ -1,5 +1,6 @@
 import {
   type ClaimedMessage,
+  type Mark,
   type Outcome,
   type OutcomeQuery,
   type OutcomeStore,
@@ -19,6 +20,8 @@ import { ACTION } from './state/shards.js';
 
 /** The most outcomes that one script lists or removes. The server does nothing else while it runs. */
 const OUTCOMES_PER_SCRIPT = 1_000;
+
+const WAITING_SERIAL = /^(?!\S*leased ).*q1\|\d+\|(\d+)\|/s;
 
 type Found = Outcome | ClaimedMessage;
 
@@ -80,6 +83,24 @@ export class RedisOutcomes implements OutcomeStore {
       queuesOf(tag).flatMap((queue) => partsOf(ofTag, IDS_PER_SCRIPT).map((part) => findPart(queue, part))),
     );
     return Math.max(0, ...(await Promise.all(requests)));
+  }
+
+  /** The locator of a waiting job ends with the head of its member. See scripts/parts/locate.lua. */
+  async stillWait(messages: readonly Mark[]): Promise<boolean[]> {
+    const { connection, prefix } = this.#keyspace;
+    const waiting = new Set<Mark>();
+    const check = async (queue: string, part: readonly Mark[]): Promise<void> => {
+      const fields = [queueKey(prefix, queue, 'locators'), ...part.map(({ id }) => id)];
+      const locators = (await connection.send('hmget', fields)) as unknown[];
+      for (const [index, message] of part.entries())
+        if (Number(WAITING_SERIAL.exec(String(locators[index]))?.[1]) === message.serial)
+          waiting.add(message);
+    };
+    const checks = [...Map.groupBy(messages, ({ queue }) => queue)].flatMap(([queue, ofQueue]) =>
+      partsOf(ofQueue, OUTCOMES_PER_SCRIPT).map((part) => check(queue, part)),
+    );
+    await translated(ACTION, Promise.all(checks));
+    return messages.map((message) => waiting.has(message));
   }
 
   async list(queue: string, query: OutcomeQuery): Promise<StateSnapshot<Outcome>> {

@@ -1,5 +1,6 @@
 import {
   type ClaimedMessage,
+  type Mark,
   type Outcome,
   type OutcomeQuery,
   type OutcomeStore,
@@ -62,6 +63,17 @@ export class SqlOutcomes implements OutcomeStore {
       else found.set(idOf(row), outcomeOf({ ...row, expires_at: row['due_at'], value: row['body'] }));
     }
     return { now: await this.#timeOf(rows), records: ids.map((id) => found.get(id) ?? null) };
+  }
+
+  async stillWait(messages: readonly Mark[]): Promise<boolean[]> {
+    const serials = new Map<unknown, number>();
+    for (const part of partsOf(
+      messages.map(({ id }) => id),
+      2 * IDS_PER_STATEMENT,
+    ))
+      for (const row of await this.#read('waitingSerials', textList(part)))
+        serials.set(String(row['id']), Number(row['serial']));
+    return messages.map(({ id, serial }) => serials.get(id) === serial);
   }
 
   list(queue: string, query: OutcomeQuery): Promise<StateSnapshot<Outcome>> {

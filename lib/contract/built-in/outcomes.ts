@@ -47,6 +47,8 @@ export interface OutcomeStore {
   checkPermissions(): Promise<void>;
   /** Returns the outcome or else the message of each id. A job that succeeds meanwhile is not missed. */
   find(ids: readonly string[]): Promise<StateSnapshot<Outcome | ClaimedMessage | null>>;
+  /** Returns whether each message still waits with that serial. It transfers far less than `find()`. */
+  stillWait(messages: readonly Mark[]): Promise<boolean[]>;
   list(queue: string, query: OutcomeQuery): Promise<StateSnapshot<Outcome>>;
   /** Returns the oldest outcome of each queue that has any, without its value. */
   oldest(): Promise<StateSnapshot<Outcome>>;

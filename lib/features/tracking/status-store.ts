@@ -6,6 +6,7 @@ import {
   type ClaimedMessage,
   failedWrite,
   FIRST_DELIVERY_SERIAL,
+  type Mark,
   mayBeLazy,
   type Outcome,
   type QueuedJob,
@@ -25,6 +26,10 @@ import { recordOfOutcome, SuccessLists, type SuccessSources } from './success-li
 
 type Found = StateRecord | null | 'unchanged';
 type NamedQuery = Extract<StateQuery, { name: string }>;
+type KnownMessage = Mark & { readonly query: StateQuery };
+
+/** With so many, one more request costs less than transferring and decoding their messages in each poll. */
+const MANY_WAITERS = 20;
 
 export interface StatusSources extends SuccessSources {
   readonly backend: BuiltInBackend;
@@ -49,6 +54,13 @@ function isOfLazyJob(query: StateQuery | StateWrite): query is NamedQuery | Stat
   return query.kind === STATUS_KIND && 'name' in query && mayBeLazy(query.name);
 }
 
+/** Returns the message from which the caller's last status was derived. */
+function knownMessageOf(query: StateQuery): KnownMessage | undefined {
+  const origin = 'name' in query ? originOf(query.knownVersion) : undefined;
+  if (origin === undefined || origin.type === 'outcome' || origin.type === 'leased') return undefined;
+  return { query, id: (query as NamedQuery).name, queue: origin.queue, serial: origin.serial };
+}
+
 const nameOf = ({ name }: NamedQuery): string => name;
 
 class LazyStatuses {
@@ -68,6 +80,26 @@ class LazyStatuses {
   }
 
   lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<Found>> {
+    const messages = queries.map(knownMessageOf).filter((message) => message !== undefined);
+    return messages.length < MANY_WAITERS ? this.#lookUp(queries) : this.#lookUpChanged(queries, messages);
+  }
+
+  /** A waiting message gets another serial with its record, so its status is unchanged if it has none. */
+  async #lookUpChanged(
+    queries: readonly StateQuery[],
+    messages: readonly KnownMessage[],
+  ): Promise<StateSnapshot<Found>> {
+    const stillWait = await this.#sources.outcomes.stillWait(messages);
+    const unchanged = new Set(messages.filter((_, index) => stillWait[index]).map(({ query }) => query));
+    const { now, records } = await this.#lookUp(queries.filter((query) => !unchanged.has(query)));
+    const others = records.values();
+    return {
+      now,
+      records: queries.map((query) => (unchanged.has(query) ? 'unchanged' : (others.next().value ?? null))),
+    };
+  }
+
+  #lookUp(queries: readonly StateQuery[]): Promise<StateSnapshot<Found>> {
     return queries.some(isOfLazyJob) ? this.#lookUpLazy(queries) : this.#sources.store.lookUp(queries);
   }
 

@@ -126,6 +126,43 @@ describeWithLazyJobs('a lazy job', (open) => {
     });
   });
 
+  it.concurrent.for([{}, { group: 'q1|2|0|' }, { delaySeconds: 60 }])(
+    'is watched among many without a transfer of the waiting messages (%j)',
+    async (options, context) => {
+      const queue = open(context);
+      const [ids, watcher, stop] = [
+        await queue.pushMany(30, options),
+        queue.process(),
+        new AbortController(),
+      ];
+      context.onTestFinished(() => stop.abort());
+      const states = new Map<string, string>();
+      for (const id of ids)
+        void (async () => {
+          for await (const { state } of watcher.queue.job(id).watch({ signal: stop.signal }))
+            states.set(id, state);
+        })();
+      await waitFor('the first statuses', () => states.size === ids.length);
+      // The first poll after a status reads the messages again.
+      const poll = watcher.stall('stillWait');
+      await poll.reached;
+      poll.resume();
+      const found = new Set<string>();
+      watcher.intercept = (name, call, [wanted]) => {
+        if (name === 'find') for (const id of wanted as string[]) found.add(id);
+        return call();
+      };
+      if ('delaySeconds' in options) await queue.backend.promoteJob(queue.name, ids[0]!);
+      await queue.begin();
+      await queue.producer.queue.job(ids[1]!).cancel();
+      await waitFor(
+        'both changes',
+        () => states.get(ids[0]!) === 'running' && states.get(ids[1]!) === 'cancelled',
+      );
+      expect(ids.slice(2).filter((id) => found.has(id) || states.get(id) !== 'waiting')).toEqual([]);
+    },
+  );
+
   describe.concurrent('and a stalled cancel()', () => {
     it.for([
       ['waiting', 'kept'],

@@ -11,6 +11,12 @@ select
 from kinetis_queue_outcomes /*if mysql: force index (primary) */
 where @include isGivenOutcome;
 
+-- name: waitingSerials
+-- Returns the serials of those jobs that have no lease.
+select id, serial
+from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */ /*if mysql: force index (kinetis_queue_jobs_id) */
+where kinetis_is_given(id) and token is null;
+
 -- name: listOutcomes
 -- Returns the outcomes of a queue that follow a time and an id, oldest first. On MySQL, a row comparison would not use the
 -- index. PostgreSQL's redundant range is explained in `reserve`.
