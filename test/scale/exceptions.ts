@@ -14,13 +14,11 @@ export const COUNTS = [
 ];
 
 /** These find the end of a retained list by reading it, so they must run less often the longer it is. */
-export const HOUSEKEEPING = ['state/firstExcess', 'countOutcomes', 'newestExcess'];
+export const HOUSEKEEPING = ['state/firstExcess', 'state/count', 'countOutcomes', 'newestExcess'];
 
 /** How many times a statement may read a pile of the large site during any one measurement. */
 export const RARE_SCANS: Record<string, number> = {
   ...Object.fromEntries(HOUSEKEEPING.map((name) => [name, 4])),
-  // A trim counts the records among the successes whenever it counts the outcomes.
-  'state/count': 4,
   // Once a minute, monitoring records the depth of the five backlogs. MariaDB reports each row up to four times.
   countReady: 20,
   // On Redis, each count of that sample reads a few hundred elements.
@@ -109,7 +107,7 @@ export const NOT_RUN: Record<string, string[]> = {
   ],
   'It takes the keys of one push on MySQL or MariaDB. server-query-plans.test.ts checks the plans that read a table.':
     ['takeTurns', 'endTurns', 'keysBetween', 'findFenced', 'moveKeys', 'unstoreFenced'],
-  'PostgreSQL does this within another statement.': ['groups/pick', 'state/findExpired'],
+  'PostgreSQL does this within another statement.': ['groups/pick', 'serialsOf', 'state/findExpired'],
   'It searches a queue for the jobs that a failover has lost.': ['lua/scanIds'],
   'It runs only for several idle workers of one connection, and reads only sizes and first scores.': [
     'lua/nextStarts',

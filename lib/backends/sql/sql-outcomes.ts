@@ -25,7 +25,7 @@ const OLD_END = { finishedAt: Number.MIN_SAFE_INTEGER, id: '0'.repeat(32) };
 const NEW_END = { ...OLD_END, finishedAt: Number.MAX_SAFE_INTEGER };
 
 /** Begins the error messages. */
-const ACTION = 'job history';
+const ACTION = 'state store';
 
 /** Reads and removes the rows of `kinetis_queue_outcomes`. The dialects append them with the acks. */
 export class SqlOutcomes implements OutcomeStore {

@@ -12,7 +12,7 @@ export interface Outcome extends Omit<NewOutcome, 'keptMs'> {
 }
 
 export interface ClaimedMessage extends StoredJob {
-  /** The `leaseClaim` of the job's first delivery. It outlasts that lease, until the message is marked. It is then empty or null. */
+  /** The `leaseClaim` of the job's first delivery. It outlasts that lease. It is null before, and may be empty after a mark. */
   readonly claim: string | null;
 }
 

@@ -28,6 +28,20 @@ describeOnEachServer('the table of outcomes', (driver) => {
     expect(await queue.homeOf(job.id)).toBe('outcome');
   });
 
+  it('fails a wait at once for a user who may not read it', async (context) => {
+    const { backendOf, connectionOf, grant, family } = await granted(driver);
+    await grant(`${family} state`);
+    const { user, database } = connectionOf('worker');
+    await administer(driver, `revoke select on kinetis_queue_outcomes from ${user}`, database);
+    const job = await new LazyQueue(await backendOf('worker'), context).push();
+    const refusal = {
+      code: 'QUEUE_SERVER_REFUSED',
+      message: expect.stringContaining('kinetis_queue_outcomes'),
+    };
+    await expect(job.result({ timeoutSeconds: 5 })).rejects.toMatchObject(refusal);
+    await expect(job.watch({ signal: AbortSignal.timeout(5_000) }).next()).rejects.toMatchObject(refusal);
+  });
+
   /** Starts a worker, breaks the table, and then pushes tracked and untracked jobs in turn. */
   async function runWhile(context: TestContext, breaking: (connection) => Promise<unknown>) {
     const connection = await newQueueDatabase(driver);
