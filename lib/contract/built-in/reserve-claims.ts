@@ -15,11 +15,11 @@ export interface ReserveClaim {
   readonly appVersion?: string | null | undefined;
 }
 
-/** What a worker asks of one reserve. Claiming records costs more, so it leaves that out while its jobs are lazy. */
+/** What a worker asks of one reserve. It leaves out a kind of claim that its recent jobs have not needed. */
 export interface WantedClaims {
   readonly fields: ReserveClaim;
   /** The same fields as a `leaseClaim`. */
-  readonly text: string;
+  readonly text: string | undefined;
   readonly includesRecords: boolean;
 }
 

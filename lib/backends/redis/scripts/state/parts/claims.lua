@@ -4,6 +4,8 @@
 local find, fields, lists, indexes = string.find, {}, {}, {}
 
 local function is_claimable(body)
+  -- A lazy job has no record to look for.
+  if find(body, '"track":{"lazy":true', 1, true) then return false end
   if find(body, '"requires":["track"]}', -21, true) then return true end
   local required = match(body, '"requires":(%b[])}$', -#ARGV[at + 3] - 12) or ''
   for feature in string.gmatch(required, '%b""') do
