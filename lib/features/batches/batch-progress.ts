@@ -3,12 +3,13 @@ import { inParts, summaryOf } from '../../queue/index.js';
 import {
   assertWritten,
   type JobTemplate,
+  newJobOf,
   pushPending,
   type Report,
   type StateView,
   staysPending,
 } from '../../state/index.js';
-import type { Tracker } from '../tracking/index.js';
+import { cancelStatus, type Tracker } from '../tracking/index.js';
 import {
   batchIn,
   type BatchRecord,
@@ -62,6 +63,7 @@ export class BatchProgress {
     const view = known ?? (await this.#records.read(id));
     const before = batchIn(view);
     if (before === null || before.state === 'succeeded') return;
+    if (isRepair && before.kind === 'flow' && before.state === 'cancelled') await this.#cancelReleased(id);
     const [graph, outdated] = await Promise.all([
       before.kind === 'flow' ? this.#records.readGraph(id) : [],
       this.#storeDetails(id, before, reports),
@@ -103,6 +105,22 @@ export class BatchProgress {
       await this.#pushMembers(id, batch, batch.state === 'cancelled' ? { ...due, retried: [] } : due);
     if (batch.state !== 'cancelled')
       await this.#releaseUnlessRetried(id, chunks[0]?.states.heldByIgnored(graph) ?? []);
+  }
+
+  /**
+   * A worker released these jobs and crashed, and then the flow was cancelled. A job without a stored status has shown as cancelled
+   * since then (`held-status.ts`). The repair stores that status first, because its push would create a waiting one.
+   */
+  async #cancelReleased(id: string): Promise<void> {
+    const cancel = async (index: number): Promise<void> => {
+      const job = await this.#records.readPart(id, 'held', index);
+      if (job === null) return;
+      await cancelStatus(this.#tracker.records, job.body.id, {
+        select: ({ value }) => ({ status: value === null ? this.#tracker.recordOf(newJobOf(job)) : null }),
+      });
+    };
+    const released = (await this.#records.readStates(id, 0)).indexesOf(MEMBER.released);
+    for (const indexes of inParts(released, { maxCount: PUSH_LIMIT })) await Promise.all(indexes.map(cancel));
   }
 
   /** An error loses only an event, and must not hold up the flow. */

@@ -4,6 +4,7 @@
 //
 // | Caller                       | Why it cancels a job                                                              | Cause           |
 // | ---------------------------- | --------------------------------------------------------------------------------- | --------------- |
+// | `batches/batch-progress.ts`  | Its flow is cancelled, and a repair is about to push it                           |                 |
 // | `batches/batch-runs.ts`      | Its batch is cancelled, and it has steps that a worker must undo                  |                 |
 // | `batches/batch-runs.ts`      | Its batch is cancelled, and a worker drops it                                     | batch-cancelled |
 // | `schedules/ahead.ts`         | Its schedule has changed before the job started                                   |                 |

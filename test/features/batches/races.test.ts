@@ -216,6 +216,21 @@ describe('a job of a flow', () => {
     expect([await site.runAll(), await site.stateOf(flow.ids.b)]).toEqual([['a'], 'cancelled']);
   });
 
+  it('stays cancelled with its flow while a repair finishes its push', async () => {
+    const site = await openSite();
+    const flow = await site.queue.flow(PAIR);
+    const failsToTrack: Interceptor = (name, call, args) =>
+      name === 'state.write' && JSON.stringify(args).includes(`"name":"${flow.ids.b}"`) ? lose() : call();
+    await site.process(failsToTrack).worker().processNext(1);
+    await sleep(10);
+    await flow.cancel();
+    expect(await site.stateOf(flow.ids.b)).toBe('cancelled');
+    await site.skip(6);
+    expect(await site.stateOf(flow.ids.b)).toBe('cancelled');
+    expect([await site.runAll(), await site.stateOf(flow.ids.b)]).toEqual([['a'], 'cancelled']);
+    expect(await site.queue.counts()).toMatchObject({ ready: 0, reserved: 0 });
+  });
+
   it('counts as cancelled if that happens while the backend rejects it', async () => {
     const site = await openSite();
     const flow = await site.queue.flow(PAIR);
