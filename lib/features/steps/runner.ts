@@ -228,11 +228,12 @@ export class Runner {
    */
   #resumeWaits(): boolean {
     const over = this.#waitsThatAreOver();
-    if (over.some(isSignalled)) return this.#resumeSignalled(over);
     if (over.length === 0 || this.#isClosing) return false;
-    const finished = over.filter(({ waitEnd }) => waitEnd.state !== undefined);
+    // A wait with a signal can close its name too: it may have kept the name open after a later wait timed out.
+    const hasSignal = over.some(isSignalled);
+    const finished = hasSignal ? [] : over.filter(({ waitEnd }) => waitEnd.state !== undefined);
     const closing = this.#session.closeWaits(finished.map(({ wait }) => wait.step));
-    if (closing === undefined) return this.#resume(over);
+    if (closing === undefined) return hasSignal ? this.#resumeSignalled(over) : this.#resume(over);
     this.#isClosing = true;
     this.#busy += 1;
     void closing

@@ -255,9 +255,10 @@ export class Session {
   }
 
   /**
-   * Call it before these steps are stored as finished, since they may end waits without a signal. `signal()` writes the same
-   * record, so either it finds the name closed, or the view has its signal afterwards. Otherwise it could accept a signal between
-   * this worker's last read and the timeout, and the job would drop that. Returns undefined if there is nothing to close.
+   * Call it before the end of a wait is stored. `ending` has the steps that may end waits without a signal. `signal()` writes
+   * the same record, so either it finds the name closed, or the view has its signal afterwards. Otherwise it could accept a
+   * signal between this worker's last read and the timeout, and the job would drop that. Returns undefined if there is nothing
+   * to close.
    */
   closeWaits(ending: readonly StoredStep[]): Promise<void> | undefined {
     for (const step of ending) this.signalWaits.noteEnding(step);

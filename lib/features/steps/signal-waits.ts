@@ -95,14 +95,17 @@ export class SignalWaits {
     });
   }
 
-  /** The open waits for a name decide its cutoff, or else the last wait for it does. */
+  /**
+   * The open waits for a name decide its cutoff, or else the last wait for it does. A wait that has reserved a signal is not
+   * open, even before the journal has its end. Otherwise `signal()` would accept a second signal, which no wait takes.
+   */
   cutoffsIn(run: Run | null): Cutoffs {
     const cutoffs = new Map<string, number>();
     if (this.#waits.size === 0) return cutoffs;
     const [unread, ends] = [this.#unreadIn(run), this.#raceEnds()];
     const waits = [...this.#waits.values()].map((wait) => ({ wait, at: this.#cutoffOf(wait, unread, ends) }));
     for (const { wait, at } of waits) for (const signal of wait.signals) cutoffs.set(signal, at);
-    for (const { wait, at } of waits.filter((each) => !this.#hasEnded(each.wait)))
+    for (const { wait, at } of waits.filter((each) => !each.wait.taken && !this.#hasEnded(each.wait)))
       for (const signal of wait.signals) cutoffs.set(signal, Math.max(at, cutoffs.get(signal) ?? 0));
     return cutoffs;
   }

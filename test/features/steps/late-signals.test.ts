@@ -274,6 +274,26 @@ describe('a name', () => {
     expect(await outcomeOf(site, job)).toEqual([{ name: 'item' }, { name: 'done' }]);
   });
 
+  it.for(['before', 'after'])(
+    'is closed if its last wait times out %s a parallel wait gets a signal',
+    async (order) => {
+      const site = await manualSite();
+      let reply: boolean | undefined;
+      const job = await site.begin(async (steps) => {
+        const signals = await Promise.all([
+          steps.waitFor('first', { signals: ['yes'] }),
+          steps.waitFor('last', { signals: ['yes'], timeoutSeconds: 60 }),
+        ]);
+        await steps.run('work', async () => void (reply = await job.signal('yes')));
+        return signals;
+      });
+      if (order === 'before') await site.pass(60);
+      expect(await job.signal('yes')).toBe(true);
+      site.clock.ms += 60_000;
+      expect([await outcomeOf(site, job), reply]).toEqual([[{ name: 'yes' }, null], false]);
+    },
+  );
+
   it('stays closed after a retry that keeps the timeout', async () => {
     const site = await manualSite();
     const job = await site.begin((steps) => steps.waitFor('yes', { timeoutSeconds: 60 }).then(NO));
