@@ -295,7 +295,10 @@ export const COUNTING: Record<string, Scenario> = {
   'demand()': ({ admin }) => admin.demand({ maxAgeSeconds: 0 }),
   'a scrape': ({ scraper }) => scraper.collect(),
   async 'many callers of result()'({ queue }) {
-    const ids = await queue.pushMany(Array(25).fill(succeed), { queue: 'plain' });
+    const ids = await queue.pushMany(
+      Array.from({ length: 25 }, () => succeed),
+      { queue: 'plain' },
+    );
     const results = ids.map((id) => queue.job(id).result({ timeoutSeconds: 0.4 }));
     for (const result of results) await expect(result).rejects.toMatchObject({ code: 'RESULT_TIMEOUT' });
   },

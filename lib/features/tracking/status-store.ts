@@ -84,7 +84,7 @@ class LazyStatuses {
     return messages.length < MANY_WAITERS ? this.#lookUp(queries) : this.#lookUpChanged(queries, messages);
   }
 
-  /** A waiting message gets another serial with its record, so its status is unchanged if it has none. */
+  /** A waiting message gets another serial with its record, so the same serial means the same status. */
   async #lookUpChanged(
     queries: readonly StateQuery[],
     messages: readonly KnownMessage[],

@@ -251,7 +251,9 @@ describe('after a rollback, the message from before a tracked job gained steps',
   }
 
   it.for(['redelivered', 'duplicated'])('repeats no step if it is %s', async (fate) => {
-    const { site, go, old, job, message } = await converted(/readyAt/);
+    // Only the push of a job with a record is ever repeated.
+    const track = fate === 'duplicated' ? { retentionSeconds: 3_600 } : true;
+    const { site, go, old, job, message } = await converted(/readyAt/, track);
     await site.drain();
     if (fate === 'duplicated') await site.servers.jobs.store([{ ...message, delaySeconds: 0 }]);
     await site.drain(old);
