@@ -3,6 +3,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed } from '../../../lib/contract/index.js';
 import { deferred } from '../../support/eventually.js';
 import { FeatureFixture, type Interceptor, memoryServers, wrap } from '../../support/feature-fixture.js';
+import { WITH_RECORD } from '../../support/lazy-jobs.js';
 import {
   backend,
   counts,
@@ -30,7 +31,7 @@ async function startRun(worker = open()) {
   return () => (proceed.resolve(), running.then(() => thrown));
 }
 
-/** Returns a process that calls `work` just before its first write to the state store. */
+/** Returns a process that calls `work` just before its first write to the state store. It sees only jobs with a record. */
 function withWorkBeforeWrite(work: () => Promise<unknown>) {
   let working: Promise<unknown> | undefined;
   return open(undefined, (name, call) => (name === 'state.write' ? (working ??= work()).then(call) : call()));
@@ -93,14 +94,14 @@ describeWithPayments('complete() of a job that is cancelled', (database) => {
   });
 
   it('does not commit or fail while cancel() is about to write the status', async () => {
-    const id = (await open().push('a', { track: true })) as string;
+    const id = (await open().push('a', WITH_RECORD)) as string;
     const app = withWorkBeforeWrite(await startRun());
     expect(await app.queue.job(id).cancel()).toBe(true);
     expect([await payments(), await counts()]).toMatchObject([[], EMPTY]);
   });
 
   it('commits in the next delivery if cancel() is too slow, which then returns false', async () => {
-    const id = (await open().push('a', { track: true })) as string;
+    const id = (await open().push('a', WITH_RECORD)) as string;
     const finish = await startRun();
     const [paid, end] = [deferred(), deferred()];
     const next = open((delivery) => pay(delivery, 'next').then(() => (paid.resolve(), end.promise)));
