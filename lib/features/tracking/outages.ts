@@ -55,17 +55,19 @@ export class Outages {
     return { action: 'requeue', error, delaySeconds };
   }
 
-  /**
-   * Requeues a job because another one of its key is running. The delay grows with that run, because SQS counts each delivery
-   * towards its redrive policy. If both may yield, give them different `extraSeconds`.
-   */
+  /** Requeues a job because another one of its key is running. If both may yield, give them different `extraSeconds`. */
   yieldTo(running: StatusView, key: string, extraSeconds: number): Promise<Verdict> {
-    const seconds = Math.max(1, Math.round((Date.now() - (running.value?.startedAt ?? 0)) / 2_000));
     const reason = new Error(`Another job with the same ${key} is still running.`);
-    return this.requeue(reason, Math.min(seconds, LONGEST_YIELD_SECONDS) + extraSeconds);
+    return this.requeue(reason, secondsToYieldTo(running) + extraSeconds);
   }
 
   log({ job }: HeldDelivery, error: unknown): void {
     this.#worker.log.job('warn', 'job.status-unavailable', job, null, { error: errorText(error).message });
   }
+}
+
+/** The delay grows with the other run, because SQS counts each delivery towards its redrive policy. */
+export function secondsToYieldTo({ value }: StatusView): number {
+  const seconds = Math.max(1, Math.round((Date.now() - (value?.startedAt ?? 0)) / 2_000));
+  return Math.min(seconds, LONGEST_YIELD_SECONDS);
 }

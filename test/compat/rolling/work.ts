@@ -79,10 +79,16 @@ const undos: Work = async (client, { due, ends }) => {
   };
 };
 
-/** A job that is cancelled before its first step has nothing to undo. */
+/**
+ * A job that is cancelled before its first step has nothing to undo. If it is cancelled while it parks, a worker of 0.6.0 can put
+ * off its undos for a whole lease, which is an hour here.
+ */
 function untilWaiting(client: FeatureClient, id: string): Promise<void> {
   return eventually(async () =>
-    expect((await client.call('timeline', id))?.steps, 'the steps').toHaveLength(2),
+    expect(
+      (await client.call('waitingJobs', QUEUE)).map((job) => job.id),
+      'the parked jobs',
+    ).toContain(id),
   );
 }
 

@@ -335,3 +335,24 @@ it('forgets all steps of a job that started afresh and was continued by version 
   await site.admin.steps.forget(job.id);
   for (const page of [`${job.id}:0`, last]) expect((await pages.read(page)).value).toBeNull();
 });
+
+it('a wake-up that meets the claim of another delivery returns soon, however long the lease is', async () => {
+  const site = await shop(undefined, { leaseSeconds: 3_600 });
+  const [started, finished] = [deferred(), deferred()];
+  const job = await site.begin(async (steps) => {
+    await steps.waitFor('go', { timeoutSeconds: 60 });
+    await steps.run('ship', () => (started.resolve(), finished.promise));
+  });
+  const { jobs } = site.servers;
+  await job.signal('go');
+  const wakeUp = await jobs.findJob(site.name, job.id);
+  const first = site.drain(site.process());
+  await started.promise;
+  await jobs.store([{ ...wakeUp, delaySeconds: 0 }]);
+  await site.drain();
+  expect(await jobs.count(site.name)).toMatchObject({ ready: 0, delayed: 1 });
+  site.clock.ms += 10_000;
+  expect(await jobs.count(site.name)).toMatchObject({ ready: 1, delayed: 0 });
+  finished.resolve();
+  await first;
+});
