@@ -74,6 +74,26 @@ describeWithLazyJobs('the ack of a lazy job', (open) => {
     expect(await queue.homesOf(ids)).toEqual(each(['outcome', 'record', '', 'record', 'outcome']));
   });
 
+  it.concurrent('follows a reserve that claims records only while jobs have them', async (context) => {
+    const queue = open(context);
+    const worker = queue.process();
+    const claimsRecords: boolean[] = [];
+    worker.intercept = async (name, call, [, , options]) => {
+      const reply = await call();
+      if (name === 'reserve' && (reply as unknown[]).length > 0)
+        claimsRecords.push(Boolean(Object(options).claim));
+      return reply;
+    };
+    await queue.pushMany(2);
+    const ids = await queue.pushMany(2, WITH_RECORD);
+    await queue.pushMany(20);
+    queue.start(undefined, { concurrency: 1, prefetch: 0 }, worker);
+    await queue.drained();
+    expect([claimsRecords[1], claimsRecords[3], claimsRecords.at(-1)]).toEqual([false, true, false]);
+    expect(await queue.homesOf(ids)).toEqual(['record', 'record']);
+    expect(await queue.admin.history.counts(queue.name)).toMatchObject({ succeeded: 24 });
+  });
+
   it.concurrent('stores an outcome in a worker that prefetches', async (context) => {
     const queue = open(context);
     const ids = await queue.pushMany(30);
