@@ -232,28 +232,29 @@ export class SuccessLists {
   }
 
   /**
-   * Another worker may trim the list at the same time. So the counts that decide are read after the places: if that worker has
-   * deleted some of those, this one deletes too few, and never too many.
+   * Another worker may trim the list at the same time. The count is then too high for the places that are read after it, which
+   * would delete too many. So the old end must be the same before the count and after it.
    */
   async #excessOf(list: List, keep: number, { after, limit: most }: PlacedQuery): Promise<Excess> {
-    const limit = Math.min((await this.#count(list, after)) - keep, most);
-    if (limit <= 0) return { outcomes: [], records: { limit: 0, keep } };
-    const [places, briefs] = await Promise.all([
-      this.#store.listPlaces(STATUS_KIND, list.group, { after, limit }, true),
-      this.#outcomes.list(list.queue, { isNewestFirst: false, isBrief: true, limit }),
-    ]);
+    const none = { outcomes: [], records: { limit: 0, keep } };
+    const [oldestPlaces, oldestOutcomes] = await this.#oldEnd(list, { after, limit: 1 });
     const [recordCount, outcomeCount] = await this.#counts(list, after);
-    const size = Math.max(Math.min(recordCount + outcomeCount - keep, limit), 0);
-    const excess = merged(places, briefs.records, true).slice(0, size);
+    const limit = Math.min(recordCount + outcomeCount - keep, most);
+    if (limit <= 0) return none;
+    const [places, briefs] = await this.#oldEnd(list, { after, limit });
+    if (places[0]?.[1] !== oldestPlaces[0]?.[1] || briefs[0]?.id !== oldestOutcomes[0]?.id) return none;
+    const excess = merged(places, briefs, true).slice(0, limit);
     const outcomes = excess.flatMap(({ outcome }) => outcome ?? []);
-    // Records are deleted by their number. If another worker has deleted those that were read, newer ones would go in their place.
-    const hasRecords = excess.length > outcomes.length && (await this.#endsWith(list, after, places[0]));
-    const ofRecords = hasRecords ? excess.length - outcomes.length : 0;
+    const ofRecords = excess.length - outcomes.length;
     return { outcomes, records: { limit: ofRecords, keep: Math.max(recordCount - ofRecords, 0) } };
   }
 
-  async #endsWith({ group }: List, after: PlacedQuery['after'], place?: StatePlace): Promise<boolean> {
-    const [oldest] = await this.#store.listPlaces(STATUS_KIND, group, { after, limit: 1 }, true);
-    return oldest?.[1] === place?.[1];
+  /** Returns the oldest places of records, and the oldest outcomes without their values. */
+  #oldEnd({ group, queue }: List, query: PlacedQuery): Promise<[StatePlace[], readonly Outcome[]]> {
+    const briefs = this.#outcomes.list(queue, { isNewestFirst: false, isBrief: true, limit: query.limit });
+    return Promise.all([
+      this.#store.listPlaces(STATUS_KIND, group, query, true),
+      briefs.then(({ records }) => records),
+    ]);
   }
 }
