@@ -30,7 +30,8 @@ const BURST_OF_REMOVALS = 2 * SIZE;
 
 /** A short measurement can contain a few of the scans and removals that many jobs pay for. */
 function housekeeping(name: string, what: Measure): number {
-  if (name === 'state/remove' && what === 'locked') return BURST_OF_REMOVALS;
+  // MariaDB locks the records of a trim before it deletes them.
+  if (/^state\/(remove|lock)$/.test(name) && what === 'locked') return BURST_OF_REMOVALS;
   return what === 'read' ? (RARE_SCANS[name] ?? 0) * 10 * SIZE : 0;
 }
 
@@ -106,7 +107,7 @@ for (const [backend, openMeter] of Object.entries(METERS)) {
         const [, idle] = await measure(() => sleep(IDLE_MS));
         const share = (1.5 * busyMs) / (performance.now() - start - busyMs);
         const polls: Allowance = (name, what) =>
-          HOUSEKEEPING.includes(name)
+          HOUSEKEEPING.includes(name) || name === 'state/count'
             ? housekeeping(name, what)
             : share * total(idle, what, name) + REPORTS[what];
         expect(growth(busy, polls)).toEqual([]);

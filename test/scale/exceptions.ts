@@ -14,11 +14,13 @@ export const COUNTS = [
 ];
 
 /** These find the end of a retained list by reading it, so they must run less often the longer it is. */
-export const HOUSEKEEPING = ['state/firstExcess', 'state/count', 'countOutcomes', 'newestExcess'];
+export const HOUSEKEEPING = ['state/firstExcess', 'countOutcomes', 'newestExcess'];
 
 /** How many times a statement may read a pile of the large site during any one measurement. */
 export const RARE_SCANS: Record<string, number> = {
   ...Object.fromEntries(HOUSEKEEPING.map((name) => [name, 4])),
+  // A trim counts the records among the successes whenever it counts the outcomes, whose frequency is judged.
+  'state/count': 4,
   // Once a minute, monitoring records the depth of the five backlogs. MariaDB reports each row up to four times.
   countReady: 20,
   // On Redis, each count of that sample reads a few hundred elements.

@@ -300,7 +300,9 @@ export const COUNTING: Record<string, Scenario> = {
       { queue: 'plain' },
     );
     const results = ids.map((id) => queue.job(id).result({ timeoutSeconds: 0.4 }));
-    for (const result of results) await expect(result).rejects.toMatchObject({ code: 'RESULT_TIMEOUT' });
+    await Promise.all(
+      results.map((result) => expect(result).rejects.toMatchObject({ code: 'RESULT_TIMEOUT' })),
+    );
   },
 
   'history.counts()': ({ admin }) => admin.history.counts('default'),
