@@ -37,10 +37,13 @@ export function allBegun({ history, jobs }: FaultRun): boolean {
   return new Set(history.of('start').map(({ job }) => job)).size === jobs;
 }
 
+export function runsSlowJob(run: FaultRun): boolean {
+  return run.busyNow().some(({ start }) => run.slowJobs.has(start.job));
+}
+
 /** Waits until `more` deliveries have started and a slow job is in flight. */
 export async function delivering(run: FaultRun, more: number): Promise<void> {
   const begun = (): number => run.history.of('start').length;
   const goal = begun() + more;
-  const isBusy = (): boolean => run.busyNow().some(({ start }) => run.slowJobs.has(start.job));
-  await waitFor(`${goal} × start`, () => (begun() >= goal && isBusy()) || allBegun(run), PROGRESS_MS);
+  await waitFor(`${goal} × start`, () => (begun() >= goal && runsSlowJob(run)) || allBegun(run), PROGRESS_MS);
 }

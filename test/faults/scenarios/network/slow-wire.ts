@@ -1,7 +1,7 @@
 import { waitFor } from '../../../support/eventually.js';
 import { PROGRESS_MS } from '../../history/history-reader.js';
 import type { Scenario } from '../../scenario.js';
-import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.js';
+import { allBegun, pushing, runsSlowJob, steadyLoad, wireOf, withoutWire } from './helpers.js';
 
 const SLOW_STARTS = 60;
 
@@ -24,11 +24,13 @@ export const slowWire: Scenario = {
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).slow({ delayMs });
     // The jobs of features come first, and may get most of the slots.
     const starts = (): number => run.history.of('start').length + run.history.of('run-start').length;
+    const enough = starts() + SLOW_STARTS;
+    const isDone = (): boolean => (starts() >= enough && runsSlowJob(run)) || allBegun(run);
     // Only a standstill is a failure. With features on MariaDB, these starts take minutes.
-    const before = starts();
-    for (let goal = before + 1; goal <= before + SLOW_STARTS; goal += 1)
-      await waitFor(`${goal} starts`, () => starts() >= goal || allBegun(run), PROGRESS_MS);
-    await delivering(run, 0);
+    while (!isDone()) {
+      const goal = starts() + 1;
+      await waitFor(`${goal} starts`, () => starts() >= goal || isDone(), PROGRESS_MS);
+    }
     for (const role of ['pusher', 'workers'] as const) wireOf(run, role).heal();
     run.healed(number);
   },
