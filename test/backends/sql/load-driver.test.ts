@@ -8,9 +8,10 @@ import { mentions } from '../../support/mentions.js';
 import { openBackend } from '../../support/sql/files.js';
 import { IS_MIKRO_ORM_6 } from '../../support/sql/mikro-orm.js';
 
-/** The packages that this library cannot reach itself, and the versions that it is shown. */
-const { hidden, versions } = vi.hoisted(() => ({
+/** The packages that this library cannot reach itself, the drivers that packages bring, and the versions that it is shown. */
+const { hidden, ownDrivers, versions } = vi.hoisted(() => ({
   hidden: new Set<string>(),
+  ownDrivers: new Map<string, unknown>(),
   versions: new Map<string, string>(),
 }));
 
@@ -24,6 +25,7 @@ vi.mock('../../../lib/internal/peer.js', async (importOriginal) => {
     importPeer: (wanted: Peer, load: () => Promise<unknown>) =>
       peer.importPeer(wanted, hidden.has(wanted.name) ? () => Promise.reject(new Error('hidden')) : load),
     requireThrough: (...names: string[]) =>
+      ownDrivers.get(names[0]!) ??
       peer.requireThrough(
         ...names.map((name, index) => (index === 0 && hidden.has(name) ? './missing' : name)),
       ),
@@ -38,6 +40,7 @@ afterAll(() => void vi.resetModules());
 
 afterEach(() => {
   hidden.clear();
+  ownDrivers.clear();
   versions.clear();
   vi.restoreAllMocks();
 });
@@ -76,6 +79,16 @@ describe('the driver of SQLite', () => {
     hide('better-sqlite3');
     expect(await loadSqliteDriver()).toBe(direct);
   });
+
+  it.each(['@mikro-orm/sqlite', '@mikro-orm/better-sqlite'])(
+    'is the copy of %s when the application has another, so that the two share their locks',
+    async (orm) => {
+      const Copy = class extends (await loadSqliteDriver()) {};
+      hide('@mikro-orm/sqlite', '@mikro-orm/better-sqlite');
+      ownDrivers.set(orm, Copy);
+      expect(await loadSqliteDriver()).toBe(Copy);
+    },
+  );
 
   it('is node:sqlite without better-sqlite3', async () => {
     hide(...WITH_BETTER_SQLITE);

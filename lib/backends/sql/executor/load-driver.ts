@@ -52,15 +52,18 @@ export function loadServerDriver(driver: ServerDriver): Promise<LoadedLibrary> {
 
 /**
  * Loads better-sqlite3, or else node:sqlite. Throws `QueueUnavailableException` if there is neither. MikroORM's copy comes
- * before node:sqlite, because two SQLite libraries in one process release each other's locks on a file.
+ * first, because two SQLite libraries in one process release each other's locks on a file.
  */
 export function loadSqliteDriver(): Promise<SqliteClass> {
+  const withoutMikroOrm = (): Promise<SqliteClass> =>
+    firstOf(
+      async () => usable(await importSupported('better-sqlite3')),
+      () => usable(Object(process.getBuiltinModule('node:sqlite')).DatabaseSync),
+    );
   return firstOf(
-    async () => usable(await importSupported('better-sqlite3')),
     () => usable(requireThrough('@mikro-orm/sqlite', 'better-sqlite3')),
     () => usable(requireThrough('@mikro-orm/better-sqlite', 'better-sqlite3')),
-    () => usable(Object(process.getBuiltinModule('node:sqlite')).DatabaseSync),
-  );
+  ).catch(withoutMikroOrm);
 }
 
 /** better-sqlite3 loads its binary on first use. */
