@@ -24,22 +24,23 @@ import { unwrapped } from '../features/outbox/index.js';
 import { RetriedChildren, type Steps, stillFailed } from '../features/steps/index.js';
 import type { FailedJobChanges, OnRetried, Removal } from '../features/tracking/index.js';
 import { type Hints, must, oneOf, strictOptions } from '../internal/options.js';
-import { deletionOptions, jobIn, timeAgo } from '../queue/index.js';
+import { changeOptions, deletionOptions, jobIn, timeAgo } from '../queue/index.js';
 import { PAGE } from '../state/index.js';
 import {
   BULK_OPTIONS,
   type BulkOptions,
   type BulkResult,
+  FAILED_FILTER,
   type FailedJobsSelection,
   FailedSelection,
   failedSource,
   type FailureSummary,
-  hasTerms,
-  JOB_FILTER,
-  type JobFilter,
+  keyHashOf,
   matches,
+  parseChangeFilter,
+  parseFilter,
+  queuesOf,
   scan,
-  SELECTION,
   Summarizer,
   type Viewer,
 } from './inspect/index.js';
@@ -100,7 +101,7 @@ export interface FailedJobRetryOptions extends FailedJobsFilter {
 /** The options of `failed.list()`. */
 export interface FailedJobsListOptions extends FailedJobsFilter {
   /** Lists only the jobs that match. A page then reads about 10,000 jobs at most, so it may be short or empty. */
-  readonly filter?: JobFilter;
+  readonly filter?: FailedJobsSelection;
   /** The size of a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. It is not supported if the backend scans its failed jobs. */
@@ -139,11 +140,11 @@ const RETRY_OPTIONS = strictOptions({
 const LIST_OPTIONS = strictOptions({
   ...QUEUE_OPTION.entries,
   ...PAGE,
-  filter: v.optional(strictOptions(JOB_FILTER), {}),
+  filter: v.optional(v.unknown(), {}),
 });
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
 const FLUSH_OPTIONS = deletionOptions(QUEUE_OPTION.entries, filtersGoTo('forgetMatching()'));
-const RETRY_ALL_OPTIONS = strictOptions(QUEUE_OPTION.entries, filtersGoTo('retryMatching()'));
+const RETRY_ALL_OPTIONS = changeOptions(QUEUE_OPTION.entries, filtersGoTo('retryMatching()'));
 const BROWSE_QUERY = strictOptions({
   queue: NAME,
   ...PAGE,
@@ -175,15 +176,18 @@ export class FailedJobs {
 
   /** Returns a page, newest first, or oldest first if the backend scans. `cursor` is null on the last page. */
   async list(options: FailedJobsListOptions = {}): Promise<Page<FailedJob>> {
-    const { queue, limit, cursor, filter } = parseArgument('failed.list()', LIST_OPTIONS, options);
-    this.#checkQueue('failed.list()', queue);
-    if (hasTerms(filter)) {
+    const { queue, limit, cursor, ...given } = parseArgument('failed.list()', LIST_OPTIONS, options);
+    const filter = parseFilter('failed.list(): filter', FAILED_FILTER, given.filter);
+    const queues = queuesOf({ queue, queues: queuesOf(filter) });
+    this.#checkQueue('failed.list()', queues);
+    if (Object.entries(filter).some(([field, value]) => field !== 'showArgs' && value !== undefined)) {
       const summarizer = new Summarizer(this.#viewer, filter.showArgs);
-      const sources = new Map([['failed', failedSource(this.#backend, queue)]]);
-      const result = await scan(sources, (job) => matches(summarizer.ofStored(job), filter), {
-        limit,
-        cursor,
-      });
+      // The list of all queues keeps several queues in one order.
+      const lists = queues && (this.#scans || queues.length < 2) ? queues : [undefined];
+      const sources = new Map(lists.map((name) => [`failed ${name}`, failedSource(this.#backend, name)]));
+      const isMatch = (job: StoredFailedJob): boolean =>
+        matches(summarizer.ofStored(job), filter, { keyHash: () => keyHashOf(job) });
+      const result = await scan(sources, isMatch, { limit, cursor });
       return {
         jobs: result.found.map((job) => failedJobOf(job, this.#viewer.keyring)),
         cursor: result.cursor,
@@ -254,7 +258,7 @@ export class FailedJobs {
 
   /** Groups the failed jobs by queue, job name and error. */
   async summary(filter: FailedJobsSelection = {}): Promise<FailureSummary> {
-    return this.#select('failed.summary()', filter).summary();
+    return this.#select('failed.summary()', parseFilter('failed.summary()', FAILED_FILTER, filter)).summary();
   }
 
   /** Retries the failed jobs that match, oldest first. */
@@ -264,13 +268,13 @@ export class FailedJobs {
       const outcome = await changes.retryFailed(id, queue);
       return outcome === 'duplicate' ? outcome : outcome === 'retried';
     };
-    const selection = this.#select('failed.retryMatching()', filter, options);
+    const selection = this.#selectForChange('failed.retryMatching()', filter, options);
     return withParents(await selection.change(retry, options, { keepsOrder: true }), children);
   }
 
   /** Deletes the failed jobs that match. */
   async forgetMatching(filter: FailedJobsSelection, options: BulkOptions = {}): Promise<BulkResult> {
-    return this.#select('failed.forgetMatching()', filter, options).change(
+    return this.#selectForChange('failed.forgetMatching()', filter, options).change(
       (id, queue) => this.#changes.flushOne?.(id, queue) ?? this.#changes.forgetFailed(id, queue),
       options,
     );
@@ -287,11 +291,15 @@ export class FailedJobs {
     return { changes: this.#records.changesWith(children.add), children };
   }
 
-  #select(call: string, given: FailedJobsSelection, options: BulkOptions = {}): FailedSelection {
-    const filter = parseArgument(call, SELECTION, given);
-    parseArgument(call, BULK_OPTIONS, options);
-    this.#checkQueue(call, filter.queue);
+  #select(call: string, filter: FailedJobsSelection): FailedSelection {
+    this.#checkQueue(call, queuesOf(filter));
     return new FailedSelection(this.#backend, this.#viewer, filter);
+  }
+
+  #selectForChange(call: string, filter: FailedJobsSelection, options: BulkOptions): FailedSelection {
+    const parsed = parseChangeFilter(call, FAILED_FILTER, filter);
+    parseArgument(call, BULK_OPTIONS, options);
+    return this.#select(call, parsed);
   }
 
   get #scans(): boolean {
@@ -305,7 +313,7 @@ export class FailedJobs {
     return queue;
   }
 
-  #checkQueue(call: string, queue: string | undefined): void {
+  #checkQueue(call: string, queue: string | readonly string[] | undefined): void {
     if (queue !== undefined || !this.#scans) return;
     throw new InvalidQueueArgumentException(
       `${call}: queue is required, because the backend "${this.#backend.driver}" reads the failed jobs of one queue ` +
@@ -370,8 +378,7 @@ async function withParents<Result extends RetryAllResult | BulkResult>(
 
 function filtersGoTo(method: string): Hints {
   return {
-    adviceFor: (key) =>
-      Object.hasOwn(SELECTION.entries, key) ? `Pass this filter to ${method}.` : undefined,
+    adviceFor: (key) => (Object.hasOwn(FAILED_FILTER, key) ? `Pass this filter to ${method}.` : undefined),
   };
 }
 

@@ -108,7 +108,7 @@ async function run(
       sum.done = before + done;
       onProgress?.(sum.done, Math.max(before + total, Number(params['asked']) || 0));
     };
-    const selection = { ...filter, queue, failedUntil: times && new Date(Number(times[index])) };
+    const selection = { ...filter, queue, ...(times && { failedUntil: new Date(Number(times[index])) }) };
     const result = await site.admin.failed[method](selection, { signal, onProgress: report }).catch(reject);
     sum.changed += result.changed;
     sum.duplicates += result.duplicates;

@@ -5,7 +5,7 @@ import {
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
-import { DEFAULT_CONNECTION, errorText, safeError } from '../queue/index.js';
+import { DEFAULT_CONNECTION, errorText, safeError, withoutUndefined } from '../queue/index.js';
 import type { Content, Params } from './html.js';
 import type { DashboardAction, DashboardSettings } from './options.js';
 import type { Site } from './site.js';
@@ -91,12 +91,12 @@ export class Visit {
     const [, key, value = ''] = /^([^=]+)=(.*)$/s.exec(metadata ?? '') ?? [];
     if (metadata !== undefined && key === undefined)
       throw new Rejection(400, 'Write the metadata as key=value.');
-    return {
+    return withoutUndefined({
       ...terms,
       appVersion: version,
       ...(key !== undefined && { metadata: { [key]: value } }),
       showArgs: this.settings.showArgs,
-    };
+    });
   }
 
   /** A page that does not update itself would keep an outdated value, so it waits for the new one. */

@@ -29,7 +29,8 @@ import { displayed, ignoreOutage, jobIn, type QueueConnection } from '../../queu
 import { monitoredFleet } from './fleet.js';
 import { fieldsOf, type JobSummary, Summarizer } from './job-summary.js';
 import { locate, type Located, summaryOfLocated } from './locate.js';
-import { isRetrying, lostErrors, stateNameOf } from './search.js';
+import { isRetrying } from './job-filter.js';
+import { lostErrors, stateNameOf } from './search.js';
 import { isStalled } from './stalled.js';
 import { type WaitReason, waitReasons } from './wait-reasons.js';
 

@@ -5,21 +5,12 @@ import {
   type FailedParent,
   MAX_FAILED_SCAN,
   mayHaveRecords,
-  NAME,
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { GroupOrder, type InGroup, inParts, jobIn } from '../../queue/index.js';
-import {
-  errorPatternOf,
-  JOB_FILTER,
-  type JobFilter,
-  type JobSummary,
-  matches,
-  signatureOf,
-  Summarizer,
-  type Viewer,
-} from './job-summary.js';
+import { type FailedJobsSelection, keyHashOf, matches, queuesOf } from './job-filter.js';
+import { errorPatternOf, type JobSummary, signatureOf, Summarizer, type Viewer } from './job-summary.js';
 import { failedSource, pagesOf } from './scan.js';
 
 /** A summary stops when it has passed both limits, which is well before the dashboard's timeout. */
@@ -30,14 +21,6 @@ const READS_AT_ONCE = 3;
 const CHANGES_AT_ONCE = { ofOneKind: 100, mixed: 10 };
 
 type SelectedJob = InGroup & { readonly id: string; readonly kind: string };
-
-/** Selects failed jobs. */
-export interface FailedJobsSelection extends JobFilter {
-  /** Defaults to all queues. It is required on RabbitMQ. */
-  readonly queue?: string | undefined;
-  /** Leaves out later failures. Pass a `lastFailedAt` of the summary to change only the jobs that it counted. */
-  readonly failedUntil?: Date | undefined;
-}
 
 /** The failed jobs of one queue that have the same name and nearly the same error. */
 export interface FailureGroup {
@@ -84,12 +67,6 @@ export interface BulkResult {
   /** False if the signal aborted, or if RabbitMQ has more failed jobs than it can read. Call it again to continue. */
   readonly isComplete: boolean;
 }
-
-export const SELECTION = strictOptions({
-  ...JOB_FILTER,
-  queue: v.optional(NAME),
-  failedUntil: v.optional(must('a valid Date', v.date())),
-} satisfies EntriesOf<FailedJobsSelection>);
 
 export const BULK_OPTIONS = strictOptions({
   dryRun: v.optional(BOOLEAN),
@@ -141,7 +118,7 @@ export class FailedSelection {
       if (at.getTime() > group.lastFailedAt.getTime()) group.lastFailedAt = at;
     };
     const endsAt = performance.now() + SUMMARY_LIMITS.ms;
-    const queues = this.filter.queue === undefined ? await this.backend.failedQueues?.() : undefined;
+    const queues = queuesOf(this.filter) ?? (await this.backend.failedQueues?.());
     const stops = (scanned: number): boolean => scanned >= SUMMARY_LIMITS.jobs && performance.now() > endsAt;
     const extent = await this.#forEach(add, stops, queues);
     const newestFirst = [...groups.values()].sort((a, b) => Number(b.lastFailedAt) - Number(a.lastFailedAt));
@@ -194,7 +171,7 @@ export class FailedSelection {
   async #forEach(
     visit: (job: JobSummary, stored: StoredFailedJob) => unknown,
     stops: (scanned: number) => boolean,
-    queues: readonly (string | undefined)[] = [this.filter.queue],
+    queues: readonly (string | undefined)[] = queuesOf(this.filter) ?? [undefined],
   ) {
     const summarizer = new Summarizer(this.viewer, this.filter.showArgs, this.filter.text !== undefined);
     const lists = queues.map((queue) => pagesOf(failedSource(this.backend, queue)));
@@ -204,11 +181,12 @@ export class FailedSelection {
       for (let list = lists.shift(); list !== undefined; list = lists.shift()) {
         const { jobs = [], next = null } = (await list.next()).value ?? {};
         for (const stored of jobs) {
-          if (this.filter.failedUntil && stored.failedAt > this.filter.failedUntil) continue;
           const job = summarizer.ofStored(stored);
-          if (matches(job, this.filter, true)) visit(job, stored);
+          if (matches(job, this.filter, { keyHash: () => keyHashOf(stored), isBulk: true }))
+            visit(job, stored);
         }
         scanned += jobs.length;
+        if (this.#scans && jobs.length >= MAX_FAILED_SCAN) isComplete = false;
         if (next === null) continue;
         // Memory and SQLite never wait, so a long scan would block the process.
         if (scanned > SUMMARY_LIMITS.jobs) await setImmediate();
@@ -216,8 +194,8 @@ export class FailedSelection {
         else lists.push(list);
       }
     };
-    await Promise.all(Array.from({ length: READS_AT_ONCE }, read));
-    return { scanned, isComplete: isComplete && (!this.#scans || scanned < MAX_FAILED_SCAN) };
+    await Promise.all(Array.from({ length: this.#scans ? 1 : READS_AT_ONCE }, read));
+    return { scanned, isComplete };
   }
 }
 

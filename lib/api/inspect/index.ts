@@ -4,6 +4,7 @@ export * from './explain.js';
 export * from './failed-selection.js';
 export * from './fleet.js';
 export * from './group-names.js';
+export * from './job-filter.js';
 export * from './job-lists.js';
 export * from './job-summary.js';
 export * from './known-queues.js';

@@ -5,7 +5,6 @@ import {
   ENCRYPTED,
   type JobBody,
   type JobRun,
-  plainObject,
   type StoredFailedJob,
   type StoredJob,
   type WireObject,
@@ -21,7 +20,6 @@ import {
   type TrackedJobState,
 } from '../../features/tracking/index.js';
 import { CAUSE, reasonsOf } from '../../internal/format.js';
-import { BOOLEAN, type EntriesOf, must } from '../../internal/options.js';
 import {
   hideUsualNames,
   type JobDefinition,
@@ -62,106 +60,11 @@ export interface JobSummary {
   readonly lastRun?: JobRun;
 }
 
-/** Selects jobs. A job must match every field that is set. */
-export interface JobFilter {
-  /** The job's name. */
-  readonly name?: string | undefined;
-  readonly group?: string | undefined;
-  readonly metadata?: Readonly<Record<string, string>> | undefined;
-  /** The name of the worker that runs the job, or that ran it last. */
-  readonly worker?: string | undefined;
-  /** The `appVersion` of that worker. */
-  readonly appVersion?: string | undefined;
-  /** A part of the error's name and message, in any case. */
-  readonly error?: string | undefined;
-  /** The `signature` of a row of `failed.summary()`. */
-  readonly signature?: string | undefined;
-  /** The job's id or short id (`…3fa9c1`), or a part of its name, group, metadata, error or arguments, in any case. */
-  readonly text?: string | undefined;
-  /** Reads the arguments of jobs whose class is not registered in this process, although they may be sensitive. */
-  readonly showArgs?: boolean | undefined;
-}
-
-/** An empty filter would select every job for a deletion. */
-const TERM = v.optional(must('a non-empty string', v.pipe(v.string(), v.nonEmpty()), { secret: true }));
 const BULLMQ_LABEL = v.pipe(
   v.string(),
   v.parseJson(),
   v.object({ name: v.string(), id: v.optional(v.string()) }),
 );
-
-export const JOB_FILTER = {
-  name: TERM,
-  group: TERM,
-  worker: TERM,
-  appVersion: TERM,
-  metadata: v.optional(
-    must(
-      'an object of one or more strings',
-      v.custom<Record<string, string>>(
-        (value) =>
-          v.is(plainObject('metadata'), value) &&
-          Object.keys(value as object).length > 0 &&
-          Object.values(value as object).every((each) => typeof each === 'string'),
-      ),
-      { secret: true },
-    ),
-  ),
-  error: TERM,
-  signature: TERM,
-  text: TERM,
-  showArgs: v.optional(BOOLEAN),
-} satisfies EntriesOf<JobFilter>;
-
-export function hasTerms(filter: JobFilter): boolean {
-  const keys = Object.keys(JOB_FILTER) as (keyof JobFilter)[];
-  return keys.some((key) => key !== 'showArgs' && filter[key] !== undefined);
-}
-
-/** Says what a filter by worker or version cannot find. */
-export function runFilterNotes({ worker, appVersion }: JobFilter): string[] {
-  if (worker === undefined && appVersion === undefined) return [];
-  return [
-    "A filter by worker or version matches only a job's latest run. Without `track: true`, it finds only the jobs that " +
-      'failed permanently, and the running jobs that a monitored worker has reported. It misses parked jobs.',
-  ];
-}
-
-/** For a bulk change, a short id needs its ellipsis, because an order number can also be the end of an id. */
-export function matches(
-  job: JobSummary,
-  { name, group, worker, appVersion, metadata = {}, error, signature, text }: JobFilter,
-  isBulk = false,
-): boolean {
-  const failure = job.error && `${job.error.name}: ${job.error.message}`;
-  return (
-    (name === undefined || job.name === name) &&
-    (group === undefined || job.group === group) &&
-    (worker === undefined || job.lastRun?.worker === worker) &&
-    (appVersion === undefined || job.lastRun?.appVersion === appVersion) &&
-    Object.entries(metadata).every(([key, value]) => job.metadata[key] === value) &&
-    (error === undefined || contains([failure, job.error && errorPatternOf(job)], error.toLowerCase())) &&
-    (signature === undefined || signatureOf(job) === signature) &&
-    (text === undefined ||
-      isIdOf(job, text.trim(), isBulk) ||
-      contains([job.name, job.group, failure, ownMetadata(job), job.args], text.toLowerCase()))
-  );
-}
-
-function isIdOf({ id }: JobSummary, text: string, needsEllipsis: boolean): boolean {
-  const [, ellipsis, end] = /^(…|\.{3})?([\da-f]{6,})$/.exec(text.toLowerCase()) ?? [];
-  return id === text || (end !== undefined && id.endsWith(end) && (ellipsis !== undefined || !needsEllipsis));
-}
-
-/** The random digits of a trace would match many numbers. */
-function ownMetadata({ metadata: { traceparent: _, ...own } }: JobSummary): object {
-  return own;
-}
-
-function contains(value: unknown, part: string): boolean {
-  if (typeof value !== 'object') return String(value).toLowerCase().includes(part);
-  return value !== null && Object.values(value).some((each) => contains(each, part));
-}
 
 /** The values that PostgreSQL, MySQL, MongoDB and Zod quote in their messages. */
 const QUOTED_VALUE =

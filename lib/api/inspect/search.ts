@@ -1,22 +1,27 @@
-import * as v from 'valibot';
-import { canBrowse, canListQueues, NAME, parseArgument, UNIQUE_KEY } from '../../contract/index.js';
+import { canBrowse, canListQueues } from '../../contract/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
+import { Steps } from '../../features/steps/index.js';
 import { formatJobs, formatWhen } from '../../internal/format.js';
-import { BOOLEAN, type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
-import type { QueueConnection } from '../../queue/index.js';
+import type { EntriesOf } from '../../internal/options.js';
+import { hashUniqueKey, type QueueConnection } from '../../queue/index.js';
 import { PAGE } from '../../state/index.js';
 import { addToGroup, type RetryGroup } from './failed-selection.js';
-import { type ListOptions, Lists, SEARCH_STATES, type SearchState } from './job-lists.js';
 import {
-  errorPatternOf,
+  isRetrying,
   JOB_FILTER,
   type JobFilter,
-  type JobSummary,
   matches,
+  parseFilter,
+  queuesOf,
   runFilterNotes,
-  Summarizer,
-} from './job-summary.js';
+  SEARCH_STATES,
+  type SearchState,
+  searchStateOf,
+  statesOf,
+} from './job-filter.js';
+import { type ListOptions, Lists, summaryOfParked } from './job-lists.js';
+import { errorPatternOf, type JobSummary, Summarizer } from './job-summary.js';
 import { knownQueues } from './known-queues.js';
 import type { ListedJob } from './list-readers.js';
 import { locate, summaryOfLocated } from './locate.js';
@@ -24,18 +29,8 @@ import { whyNoArgs } from './missing-args.js';
 import { mergeNewest } from './newest-first.js';
 import { scan } from './scan.js';
 
-/** The options of `QueueAdmin.search()`. */
+/** The options of `QueueAdmin.search()`. Without `queue` or `queues`, it searches `QueueAdmin.queues()`. */
 export interface JobSearchOptions extends JobFilter {
-  /** Defaults to `QueueAdmin.queues()`. */
-  readonly queues?: readonly string[] | undefined;
-  /** Defaults to all. */
-  readonly states?: readonly SearchState[] | undefined;
-  /** Selects the waiting jobs that have failed an attempt, also of a step, or that no worker could rebuild. */
-  readonly retrying?: boolean | undefined;
-  /** Of the delayed jobs, true selects only those that are parked between their steps, and false only the others. */
-  readonly parked?: boolean | undefined;
-  /** A whole unique key. It needs no scan. */
-  readonly key?: string | undefined;
   /** The most jobs on a page. Defaults to 50. */
   readonly limit?: number | undefined;
   /** The cursor of the previous page. */
@@ -54,17 +49,7 @@ export interface JobSearchPage {
   readonly notes: readonly string[];
 }
 
-const OPTIONS = strictOptions({
-  ...JOB_FILTER,
-  ...PAGE,
-  queues: v.optional(must('an array of queue names', v.array(NAME))),
-  states: v.optional(must('an array of states', v.array(oneOf(...SEARCH_STATES))), [...SEARCH_STATES]),
-  key: v.optional(UNIQUE_KEY),
-  retrying: v.optional(BOOLEAN),
-  parked: v.optional(BOOLEAN),
-} satisfies EntriesOf<JobSearchOptions>);
-
-type Query = v.InferOutput<typeof OPTIONS>;
+const OPTIONS = { ...JOB_FILTER, ...PAGE } satisfies EntriesOf<JobSearchOptions>;
 
 /** The lists that the dashboard's tabs and `--state` name. */
 export const LIST_NAMES = [
@@ -102,34 +87,21 @@ export function stateNameOf(
   return named ?? (job.parkedFor === undefined ? searchStateOf(job) : 'parked');
 }
 
-export function isRetrying({ state, attempts, error }: JobSummary): boolean {
-  return state === 'waiting' && (attempts > 0 || error !== null);
-}
-
-function searchStateOf({ state, runAt }: JobSummary): SearchState {
-  return state !== 'waiting' ? state : runAt === null ? 'ready' : 'delayed';
-}
-
 export async function search(connection: QueueConnection, options: JobSearchOptions): Promise<JobSearchPage> {
-  const query = parseArgument('search()', OPTIONS, options);
-  const queues = query.queues ?? (await knownQueues(connection));
-  const summarizer = new Summarizer(connection, query.showArgs);
-  const lists = new Lists(connection, summarizer);
+  const query = parseFilter('search()', OPTIONS, options);
+  const named = queuesOf(query);
+  const queues = named ?? (await knownQueues(connection));
+  const lists = new Lists(connection, new Summarizer(connection, query.showArgs));
   const { notes } = lists;
-  if (!query.queues && connection.hasStateStore && !(await connection.feature(Monitoring).isOn()))
+  if (!named && connection.hasStateStore && !(await connection.feature(Monitoring).isOn()))
     notes.add(
       'Without monitoring, a queue that is empty now may be left out. Name it to search its finished jobs.',
     );
   if (query.key !== undefined) {
-    const jobs: JobSummary[] = [];
-    for (const queue of queues) {
-      const holder = await connection.feature(Keys).find(queue, query.key);
-      const job = holder && summaryOfLocated(await locate(connection, holder), summarizer);
-      if (job && isSelected(job, query) && query.states.includes(searchStateOf(job))) jobs.push(job);
-    }
+    const jobs = await latestOfKey(connection, queues, { ...query, key: query.key });
     return { jobs, scanned: jobs.length, cursor: null, stoppedAt: null, notes: [...notes] };
   }
-  for (const state of query.states) lists.add(state, queues, query.queues === undefined, query.parked);
+  for (const state of statesOf(query)) lists.add(state, queues, named === undefined, query.parked);
   const { found, scanned, cursor, stoppedAt } = await readMatches(
     connection,
     query,
@@ -146,6 +118,29 @@ export async function search(connection: QueueConnection, options: JobSearchOpti
   };
 }
 
+/** Returns the job that has the key in each queue, or had it last, if that job matches the rest of the filter. */
+export async function latestOfKey(
+  connection: QueueConnection,
+  queues: readonly string[],
+  filter: JobFilter & { readonly key: string },
+): Promise<JobSummary[]> {
+  const summarizer = new Summarizer(connection, filter.showArgs);
+  const jobs: JobSummary[] = [];
+  for (const queue of queues) {
+    const holder = await connection.feature(Keys).find(queue, filter.key);
+    if (holder === null) continue;
+    const located = await locate(connection, holder);
+    const { state, stepsSeconds } = located.status?.value ?? {};
+    const mayBeParked = state === 'waiting' && stepsSeconds !== undefined;
+    const run = mayBeParked ? (await connection.feature(Steps).parking.records.read(holder.id)).value : null;
+    const job =
+      (run && run.state !== 'queued' && summaryOfParked(queue, run, summarizer)) ||
+      summaryOfLocated(located, summarizer);
+    if (job && matches(job, filter, { keyHash: () => hashUniqueKey(filter.key) })) jobs.push(job);
+  }
+  return jobs;
+}
+
 export interface NewestJobs extends Omit<JobSearchPage, 'jobs' | 'stoppedAt'> {
   /** `listedAt` is the time by which they are ordered. */
   readonly jobs: readonly (JobSummary & { readonly listedAt: Date | null })[];
@@ -159,18 +154,17 @@ export async function searchNewest(
   options: JobSearchOptions & { readonly queues: readonly string[] },
   how: ListOptions = {},
 ): Promise<NewestJobs> {
-  const query = parseArgument('search()', OPTIONS, options);
+  const query = parseFilter('search()', OPTIONS, options);
   const { queues } = options;
+  const states = statesOf(query);
   const lists = new Lists(connection, new Summarizer(connection, query.showArgs), how);
   const isUnfinished = (state: SearchState): boolean => ['ready', 'delayed', 'running'].includes(state);
   // One request saves several for each empty queue.
-  const skipsEmpty =
-    queues.length > 1 && canListQueues(connection.backend) && query.states.some(isUnfinished);
+  const skipsEmpty = queues.length > 1 && canListQueues(connection.backend) && states.some(isUnfinished);
   const withJobs = skipsEmpty
     ? (await connection.queues()).filter((queue) => queues.includes(queue))
     : queues;
-  for (const state of query.states)
-    lists.add(state, isUnfinished(state) ? withJobs : queues, false, query.parked);
+  for (const state of states) lists.add(state, isUnfinished(state) ? withJobs : queues, false, query.parked);
   const { found, withGaps, ...page } = await readMatches(connection, query, queues, lists.notes, (isMatch) =>
     mergeNewest(lists.feeds, isMatch, query),
   );
@@ -182,14 +176,15 @@ export async function searchNewest(
   };
 }
 
-function isSelected(job: JobSummary, query: Query): boolean {
-  return matches(job, query) && isRetrying(job) === (query.retrying ?? isRetrying(job));
+/** The list decides the state. On a broker, for example, a delayed job is in the list of the ready ones. */
+export function matchesListed({ job, keyHash }: ListedJob, filter: JobFilter): boolean {
+  return matches(job, { ...filter, states: undefined }, { keyHash });
 }
 
 /** Passes the filter of a query to `read`, and adds to `notes` what that filter could not look at. */
 async function readMatches<Result extends { readonly found: readonly unknown[] }>(
   connection: QueueConnection,
-  query: Query,
+  query: JobFilter,
   queues: readonly string[],
   notes: Set<string>,
   read: (isMatch: (listed: ListedJob) => boolean) => Promise<Result>,
@@ -199,17 +194,19 @@ async function readMatches<Result extends { readonly found: readonly unknown[] }
   // A broker's jobs cannot be read, and a short backoff leaves no job to find.
   const mayMissJobs = !canBrowse(connection.backend) || (query.retrying && queues.length === 1);
   const withLostErrors = new Set(wantsErrors && mayMissJobs ? queues : []);
-  const isMatch = ({ job }: ListedJob): boolean => {
-    if (query.queues?.includes(job.queue) === false) return false;
+  const named = queuesOf(query);
+  const isMatch = (listed: ListedJob): boolean => {
+    const { job } = listed;
+    if (named?.includes(job.queue) === false) return false;
     if (query.text !== undefined && job.args === null && job.name !== null) {
       for (const reason of whyNoArgs(connection, job, query.showArgs))
         notes.add(`The arguments of some jobs were not searched. ${reason}`);
     }
     if (wantsErrors && isRetrying(job) && !job.error) withLostErrors.add(job.queue);
-    return isSelected(job, query);
+    return matchesListed(listed, query);
   };
   const result = await read(isMatch);
-  if (result.found.length === 0 && connection.hasStateStore && query.states.includes('succeeded'))
+  if (result.found.length === 0 && connection.hasStateStore && statesOf(query).includes('succeeded'))
     notes.add('A job that has succeeded is kept only with `track: true`, and until its retention ends.');
   for (const queue of withLostErrors)
     for (const note of await lostErrors(connection, queue, query.name, query.error ?? query.text))

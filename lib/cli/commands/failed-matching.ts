@@ -9,7 +9,7 @@ import {
 import { type FailedParent, keepsFailedJobs, QueueConfigurationException } from '../../contract/index.js';
 import { describeFailedParent } from '../../features/steps/index.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
-import { DEFAULT_CONNECTION, errorText } from '../../queue/index.js';
+import { DEFAULT_CONNECTION, errorText, withoutUndefined } from '../../queue/index.js';
 import { assertForced, command, type CommandContext, type ExitCode } from '../command.js';
 import { CONNECTION, FILTER_OPTIONS, filterOf, queuesOption } from '../options.js';
 import { Progress } from '../progress.js';
@@ -135,9 +135,10 @@ export async function changeMatching(
     const onProgress = (done: number, of: number): void =>
       (progress ??= new Progress(terminal, name ?? action, of)).update(done);
     const options = { dryRun: dryRun || !force, onProgress, signal: stop };
-    const result = await failed[`${action}Matching`]({ ...filter, queue: name }, options).finally(() =>
-      progress?.end(),
-    );
+    const result = await failed[`${action}Matching`](
+      withoutUndefined({ ...filter, queue: name }),
+      options,
+    ).finally(() => progress?.end());
     for (const key of ['matched', 'changed', 'duplicates'] as const) total[key] += result[key];
     total.isComplete &&= result.isComplete;
     for (const parent of result.parents ?? []) named.push(parent);

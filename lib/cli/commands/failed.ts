@@ -18,7 +18,7 @@ import { hideUsualNames, NO_MARKS, Secrets, UNREDACTED } from '../../jobs/index.
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
-import { displayed, inOrderOfFailure, isForbidden } from '../../queue/index.js';
+import { displayed, inOrderOfFailure, isForbidden, withoutUndefined } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import {
   CONNECTION,
@@ -232,7 +232,7 @@ const retryCommand = command({
     }
     const total = { retried: 0, duplicates: 0 };
     const retry = async (name?: string): Promise<void> => {
-      const { retried, duplicates, parents = [] } = await failed.retryAll({ queue: name });
+      const { retried, duplicates, parents = [] } = await failed.retryAll(withoutUndefined({ queue: name }));
       total.retried += retried;
       total.duplicates += duplicates;
       for (const parent of parents) named.push(parent);
@@ -293,7 +293,7 @@ const flushCommand = command({
     assertQueueNamed(queue, queues);
     let flushed = 0;
     const flush = async (name: string): Promise<void> => {
-      flushed += await failed.flush({ queue: name, olderThanSeconds: olderThan?.seconds });
+      flushed += await failed.flush(withoutUndefined({ queue: name, olderThanSeconds: olderThan?.seconds }));
     };
     const isComplete = await forEachQueue(queue, queues, context, flush, { hasTotal: !olderThan });
     if (flushed === 0) explainEmpty(context, 'failed', { queues, olderThan });

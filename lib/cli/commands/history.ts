@@ -1,6 +1,7 @@
 import { QueueAdmin } from '../../api/index.js';
 import { FINISHED_STATES } from '../../features/tracking/index.js';
 import { oneOf } from '../../internal/options.js';
+import { withoutUndefined } from '../../queue/index.js';
 import { assertForced, command } from '../command.js';
 import {
   CONNECTION,
@@ -48,7 +49,9 @@ export const historyClearCommand = command({
     const cleared: { queue: string; removed: number }[] = [];
     for (const name of names) {
       if (stop.aborted) break;
-      const removed = await history.clear({ queue: name, state, olderThanSeconds: olderThan?.seconds });
+      const removed = await history.clear(
+        withoutUndefined({ queue: name, state, olderThanSeconds: olderThan?.seconds }),
+      );
       cleared.push({ queue: name, removed });
       terminal.print(`"${name}": deleted the history of ${formatJobs(removed, state)}`);
     }

@@ -3,6 +3,7 @@ import { type GroupStatus, ONE_GROUP, type QueueCounts } from '../../contract/in
 import { describeParked } from '../../features/steps/index.js';
 import { oneOf } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
+import { withoutUndefined } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import { mayMissStore } from '../connections.js';
 import {
@@ -110,7 +111,7 @@ export const clearCommand = command({
     const queue = connections.protect(opened);
     if (group !== undefined) return clearGroup(queue, { names, group, force }, context);
     const clearable = new ClearableQueue(queue);
-    const filter = { state, olderThanSeconds: olderThan?.seconds };
+    const filter = withoutUndefined({ state, olderThanSeconds: olderThan?.seconds });
     assertCanFilter(queue.connection, filter);
     if (mayMissStore(opened.connection) && !opened.connection.backend.capabilities.browse)
       terminal.note(

@@ -1,5 +1,5 @@
 export { describeFailedParent, RetriedChildren, stillFailed } from './failed-parents.js';
-export { runGroupOf, STEPS_PREFIX } from './run-record.js';
+export { type Run, runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';
 export * from './steps.js';
