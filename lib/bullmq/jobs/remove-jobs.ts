@@ -7,11 +7,11 @@ import {
   cancelStatus,
   cancelTracked,
   claimLeftMs,
+  forgetFailedJob,
   type JobRecord,
   remembered,
   removeReserved,
   Tracker,
-  trackingFailedJobs,
 } from '../../features/tracking/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import { EveryNth } from '../../internal/every-nth.js';
@@ -72,16 +72,25 @@ export function removeJob(binding: QueueBinding, entry: JobEntry, remove = delet
 
 const endOf = ({ state }: JobEntry) => (hasEnded(state) ? NATIVE_STATES[state] : 'cancelled');
 
-/** Like `removeJob()`, but the job's deduplication id stays taken. */
-export async function deleteJob(binding: QueueBinding, entry: JobEntry, hasNotes = true): Promise<boolean> {
+/** Like `removeJob()`, but the job's deduplication id stays taken. After `isRetention`, a flow still knows why the job failed. */
+export async function deleteJob(
+  binding: QueueBinding,
+  entry: JobEntry,
+  { hasNotes = true, isRetention = false } = {},
+): Promise<boolean> {
   const { client, queue, browser, connection } = binding;
   const { nativeId, state } = entry;
   if (state === 'active') return false;
   if (state === 'waiting-children') {
     if ((await leaveTrees(binding, [nativeId])).size === 0) return false;
   } else if (state === 'failed' && keepsFailedJobs(connection.backend)) {
-    const failedJobs = trackingFailedJobs(inKnownQueue(connection.backend), connection.feature(Tracker));
-    const isForgotten = await failedJobs.forgetFailed(nativeId, queue);
+    const isForgotten = await forgetFailedJob(
+      inKnownQueue(connection.backend),
+      connection.feature(Tracker),
+      nativeId,
+      queue,
+      { keepsData: isRetention },
+    );
     if (!isForgotten && (binding.failedJobs !== null || !(await cancelFailed(binding, nativeId))))
       return false;
   } else if (!hasEnded(state)) {
@@ -246,7 +255,7 @@ export class Retention {
     if (entry.label.opts.deduplication) operations.push(() => releaseOriginal(binding, entry, true));
     if (keep.count === 0) {
       if (entry.isTracked || hasNotes || state === 'failed')
-        operations.push(() => deleteJob(binding, { ...entry, state }, hasNotes));
+        operations.push(() => deleteJob(binding, { ...entry, state }, { hasNotes, isRetention: true }));
     } else {
       if (entry.label.flow)
         operations.push(() => afterMember(binding, entry, state === 'completed' ? keep : undefined));
@@ -298,7 +307,7 @@ export class Retention {
     if (isIndexed)
       await applyToEach(old, ({ nativeId }) => binding.connection.feature(Batches).dropFailed(nativeId));
     await applyToEach(old, (entry) =>
-      isIndexed ? deleteRecords(binding, entry, state) : deleteJob(binding, entry),
+      isIndexed ? deleteRecords(binding, entry, state) : deleteJob(binding, entry, { isRetention: true }),
     );
   }
 
@@ -311,6 +320,6 @@ export class Retention {
       end: count + MAX_TRIMMED - 1,
       isAscending: false,
     });
-    await applyToEach(excess, (entry) => deleteJob(this.#binding, entry));
+    await applyToEach(excess, (entry) => deleteJob(this.#binding, entry, { isRetention: true }));
   }
 }

@@ -29,7 +29,7 @@ import {
 import { type BatchRecords, lifetimeMs, PUSH_LIMIT } from './batch-records.js';
 import { Batches } from './batches.js';
 import { readResults } from './flow-results.js';
-import { shownErrorOf } from './member-failure.js';
+import { isDeletedMember, shownErrorOf } from './member-failure.js';
 import { CHUNK_SIZE, chunkOf, COUNTS, MEMBER, type MemberStates, statesCountedAs } from './member-states.js';
 
 /** After a retry, a batch has at least this long between its deadline and its expiry, so that its callbacks are pushed. */
@@ -177,7 +177,8 @@ export class Batch {
 
   /**
    * Pushes the failed members again with fresh attempts, restarts the deadline, and returns how many there were. A flow
-   * continues with the jobs that it skipped. It does nothing if the batch is unknown or was cancelled.
+   * continues with the jobs that it skipped. A member that you have deleted from the failed jobs stays failed. It does
+   * nothing if the batch is unknown or was cancelled.
    */
   async retry(): Promise<number> {
     const batches = this.#batches;
@@ -198,10 +199,16 @@ export class Batch {
     for (const [chunk, { failed }] of Object.entries(batch.tallies)) {
       if (failed === 0) continue;
       const indexes = (await this.#records.readStates(this.id, Number(chunk))).indexesOf(MEMBER.failed);
-      count += indexes.length;
-      const reports = indexes.map((index) => ({ index, state: MEMBER.retried }));
-      for (const part of inParts(reports, { maxCount: PUSH_LIMIT }))
-        await batches.applyDurably(this.id, part);
+      for (const part of inParts(indexes, { maxCount: PUSH_LIMIT })) {
+        const failures = await Promise.all(
+          part.map((index) => this.#records.readPart(this.id, 'failure', index)),
+        );
+        const reports = part
+          .filter((_, place) => !isDeletedMember(failures[place] ?? null))
+          .map((index) => ({ index, state: MEMBER.retried }));
+        if (reports.length > 0) await batches.applyDurably(this.id, reports);
+        count += reports.length;
+      }
     }
     return count;
   }

@@ -26,12 +26,19 @@ import {
   type Report,
   type StateView,
 } from '../../state/index.js';
-import { type BatchHooks, failedDeliveryOf, type JobRecord, Tracker } from '../tracking/index.js';
+import {
+  type BatchHooks,
+  type FailedDelivery,
+  failedDeliveryOf,
+  type JobRecord,
+  Tracker,
+} from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
 import { type BatchView, heldPlaceOf, placeOf } from './batch-record.js';
 import { BATCH_PREFIX, type BatchCancelListener, BatchRecords, type MemberReport } from './batch-records.js';
 import { areSuccesses, Collectors, type Role, type Turn } from './collectors.js';
 import { readHeldStatus } from './held-status.js';
+import { deleteCallbackCopy, deleteMemberCopies } from './member-deletion.js';
 import { noteRetry } from './member-retries.js';
 import { MEMBER } from './member-states.js';
 
@@ -106,6 +113,15 @@ export class Batches implements Feature, BatchHooks {
     sizeOf: ({ report }) =>
       report.failure || report.result ? Buffer.byteLength(JSON.stringify(report)) + 1 : REPORT_BYTES,
     send: async (_, entries) => void (await this.#writeJournals(entries)),
+  });
+  readonly #deletions = new Batcher<{ readonly id: string; readonly index: number }, void>({
+    send: async (members) => {
+      const byBatch = [...Map.groupBy(members, ({ id }) => id)];
+      await Promise.all(
+        byBatch.map(([id, own]) => this.#applyFailures(id, new Set(own.map(({ index }) => index)))),
+      );
+      return members.map(() => undefined);
+    },
   });
   /** By batch. A batch has an entry while its updates are being applied. */
   readonly #waiting = new Map<string, Line>();
@@ -209,6 +225,27 @@ export class Batches implements Feature, BatchHooks {
     const place = this.#connection.hasStateStore && placeOf(jobId);
     if (place && (await this.records.readGraph(place.id))[place.index]?.onFailure === 'block')
       await this.applyDurably(place.id, [{ index: place.index, state: MEMBER.cancelled }]);
+  }
+
+  async deleteCopies(
+    job: JobBody,
+    isDeleted: (delivery: FailedDelivery | undefined) => boolean,
+  ): Promise<void> {
+    if (job.batch === undefined) return;
+    const { id, index } = job.batch;
+    if (index === undefined) return deleteCallbackCopy(this.records, id, job.id);
+    await this.#deletions.add({ id, index });
+    await deleteMemberCopies(this.records, job, { id, index }, isDeleted);
+  }
+
+  /** Repairs the journals with a failure of these members now, because a later repair would store their copies again. */
+  async #applyFailures(id: string, indexes: ReadonlySet<number>): Promise<void> {
+    await this.applied(id);
+    await this.records.journals.forEach(`journals:${id}`, (journal, view) =>
+      view.value?.some(({ index, failure }) => failure && indexes.has(index))
+        ? this.#repair(journal, view, true)
+        : undefined,
+    );
   }
 
   heldStatus(jobId: string, last: JobRecord | null): Promise<JobRecord | null> | undefined {
@@ -371,21 +408,25 @@ export class Batches implements Feature, BatchHooks {
   }
 
   async #handleDue(id: string, leased: StateView, report: Report): Promise<void> {
-    const [batchId = '', journal] = id.split(':');
-    if (journal === undefined) return this.progress.handleDue(id, leased, report);
+    return id.includes(':') ? this.#repair(id, leased, false) : this.progress.handleDue(id, leased, report);
+  }
+
+  /** Takes a journal from its holder, and applies it. If another repair was faster, only an awaited one goes on. */
+  async #repair(id: string, known: StateView, isAwaited: boolean): Promise<void> {
+    const [batchId = ''] = id.split(':');
     // The new version keeps a holder that is only slow from deleting the journal before this repair has pushed its jobs.
     const { facts: isTaken, view } = await this.records.journals.decide(
       id,
-      ({ record }) => record?.version === leased.record?.version,
+      ({ record }) => isAwaited || record?.version === known.record?.version,
       (taken, { value }) => (taken ? value : undefined),
-      leased,
+      known,
     );
     const { value: reports, record } = view;
     if (!isTaken || reports === null || record === null) return;
     await this.#enqueue(batchId, {
       reports,
       journal: this.#hold(id, reports, record.version),
-      isAwaited: false,
+      isAwaited,
       isRepair: true,
     });
   }

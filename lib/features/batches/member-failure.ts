@@ -1,9 +1,12 @@
 import type { JobBody, QueuedJob } from '../../contract/index.js';
 import { NO_MARKS, Secrets } from '../../jobs/index.js';
 import { dueAtTime, type JobTemplate } from '../../state/index.js';
-import { type FailedDelivery, kindOfMessage } from '../tracking/index.js';
+import { DELETED_ERROR, type FailedDelivery, isDeletedError, kindOfMessage } from '../tracking/index.js';
 
-/** A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. */
+/**
+ * A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. Once an operator has
+ * deleted the job, it only identifies that job, so that a redelivery does not run.
+ */
 export interface MemberFailure extends JobTemplate {
   readonly attempts: number;
   readonly error: { readonly name: string; readonly message: string };
@@ -36,9 +39,23 @@ export function withFailure(stored: MemberFailure | null, failure: MemberFailure
   if (stored === null) return failure;
   if (isReplaced(failure.body, stored) || (stored.isRetried && stored.failedAt === failure.failedAt))
     return undefined;
+  // A slow worker reports the failure of a deleted job once more, and so does a redelivery.
+  if (isDeletedMember(stored) && (failure.failedAt <= stored.failedAt || isDeletedMember(failure)))
+    return stored;
   return isSameStage(stored.body, failure.body)
     ? { ...failure, replacedUntil: stored.replacedUntil }
     : failure;
+}
+
+export function isDeletedMember(failure: MemberFailure | null): boolean {
+  return isDeletedError(failure?.error);
+}
+
+/** An operator deletes the job. Returns undefined if that is done, or if the failure is that of another job. */
+export function withoutJob(job: JobBody, stored: MemberFailure | null): MemberFailure | undefined {
+  if (stored?.body.id !== job.id || isDeletedMember(stored)) return undefined;
+  const body = { ...stored.body, args: {}, undefinedArgs: undefined, chain: [], completed: undefined };
+  return { ...stored, body, error: DELETED_ERROR };
 }
 
 export function withRetry(job: JobBody, stored: MemberFailure | null): MemberFailure | undefined {

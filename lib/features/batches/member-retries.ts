@@ -12,9 +12,18 @@ import { newJobOf, type Records, WithEffects } from '../../state/index.js';
 import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
 import { memberIdOf } from './batch-record.js';
 import type { BatchRecords } from './batch-records.js';
-import { copyOf, isReplaced, type MemberFailure, replacedBy, withRetry } from './member-failure.js';
+import {
+  copyOf,
+  isDeletedMember,
+  isReplaced,
+  type MemberFailure,
+  replacedBy,
+  withRetry,
+} from './member-failure.js';
 
 const APPLIED: StoreOutcome = { status: 'applied' };
+/** The member stays failed, as it does if another job has its key. */
+const DELETED: StoreOutcome = { status: 'duplicate' };
 
 /** Retries a member as an operator would. If the backend does not have it as a failed job, a copy replaces it. */
 export class MemberRetries {
@@ -31,7 +40,9 @@ export class MemberRetries {
   async retry(failures: Records<MemberFailure>, keys: readonly string[]): Promise<(StoreOutcome | null)[]> {
     const unknown = (error: Error): StoreOutcome => ({ status: 'unknown', error });
     const mark = (stored: MemberFailure | null) =>
-      stored && { ...(withRetry(stored.body, stored) ?? stored), isRetried: true as const };
+      stored === null || isDeletedMember(stored)
+        ? undefined
+        : { ...(withRetry(stored.body, stored) ?? stored), isRetried: true as const };
     const found = await Promise.all(
       keys.map((key) => failures.update(key, mark).then(({ value }) => value, unknown)),
     );
@@ -48,6 +59,7 @@ export class MemberRetries {
   }
 
   async #retry(failures: Records<MemberFailure>, key: string, failure: MemberFailure): Promise<StoreOutcome> {
+    if (isDeletedMember(failure)) return DELETED;
     const { backend, keys } = this.#tracker.connection;
     if ((await keys?.retake(newJobOf(failure))) === null) return { status: 'duplicate' };
     const markWaiting = await prepareRetry(this.#tracker, failure);
@@ -79,9 +91,11 @@ export class MemberRetries {
     const copy = copyOf(failure, Date.now());
     const job = newJobOf(copy);
     let view = await failures.update(key, (stored) => {
-      const value = replacedBy(copy, stored);
+      const value = isDeletedMember(stored) ? undefined : replacedBy(copy, stored);
       return stored && value && new WithEffects(stored, { completion: () => ({ value, store: [job] }) });
     });
+    // The job was missing because an operator has deleted it since this retry read the copy.
+    if (isDeletedMember(view.value)) return DELETED;
     if (replacedBy(copy, view.value) !== undefined) {
       const outcome = await this.#copies.add(job);
       if (outcome.status !== 'applied') return outcome;

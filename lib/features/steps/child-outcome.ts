@@ -14,7 +14,7 @@
 import * as v from 'valibot';
 import { JobCancelledException, type StoredResult, UnknownJobException } from '../../contract/index.js';
 import type { RecordType } from '../../state/index.js';
-import { type JobRecord, withLastError } from '../tracking/index.js';
+import { isDeletedError, type JobRecord, withLastError } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
 import { ENDED_MS } from './run-record.js';
 
@@ -76,7 +76,8 @@ export function hasRetryRequest({ retried, finishedAt }: ChildOutcome): boolean 
   return retried === finishedAt;
 }
 
-export function outcomeIn(record: JobRecord): ChildOutcome {
+/** If the child was deleted from the failed jobs, only the `stored` record still has its error for the parent. */
+export function outcomeIn(record: JobRecord, stored: ChildOutcome | null = null): ChildOutcome {
   const { state, queue, isSuspended, finishedAt = 0, result, exactResult } = record;
   const error =
     state === 'cancelled'
@@ -89,7 +90,7 @@ export function outcomeIn(record: JobRecord): ChildOutcome {
     finishedAt,
     result,
     exactResult,
-    error,
+    error: isDeletedError(error) && stored?.finishedAt === finishedAt ? stored.error : error,
     leftovers: record.leftovers,
     hasStarted: record.startedAt !== undefined,
   };
@@ -112,7 +113,12 @@ export function recorded(
 ): ChildOutcome | undefined {
   if (stored?.state === 'succeeded') return undefined;
   const deadlineAt = Math.max(parentDeadlineAt, stored?.deadlineAt ?? 0);
-  return { ...stored, ...outcomeIn(status), deadlineAt, ...(stored?.hasStarted && { hasStarted: true }) };
+  return {
+    ...stored,
+    ...outcomeIn(status, stored),
+    deadlineAt,
+    ...(stored?.hasStarted && { hasStarted: true }),
+  };
 }
 
 /** The parent has handled the child's failure and succeeded, so an ancestor takes its place. */
@@ -158,7 +164,7 @@ export function retiredBeforeStart(stored: ChildOutcome | null, now: number): Ch
 
 export function forgotten(stored: ChildOutcome | null): ChildOutcome | null {
   if (stored === null || !(stored.mayReturn || stored.isRetired)) return null;
-  // No handler will read the exact values, and they would keep their encryption key in use.
-  const error = stored.error && { ...stored.error, exact: undefined };
+  // No handler will read the values. They would outlive a deleted job, and keep their encryption key in use.
+  const error = stored.error && { name: stored.error.name, message: UNKNOWN.message };
   return { ...stored, isForgotten: true, error, result: undefined, exactResult: undefined };
 }

@@ -25,6 +25,7 @@ import {
   cancelTracked,
   isActive,
   isDeleted,
+  isDeletedError,
   isFinished,
   type JobRecord,
   resumed,
@@ -120,8 +121,12 @@ export class Children {
   /** Returns null until the child has ended, with its handler and its undos. */
   async outcomeOf(id: string): Promise<ChildOutcome | null> {
     const view = await this.#tracker.records.readKept(id);
-    if (view.value !== null) return isActive(view) ? null : outcomeIn(view.value);
-    return (await this.outcomes.read(id)).value ?? unknownChild(view.now);
+    if (view.value === null) return (await this.outcomes.read(id)).value ?? unknownChild(view.now);
+    if (isActive(view)) return null;
+    return outcomeIn(
+      view.value,
+      isDeletedError(view.value.error) ? (await this.outcomes.read(id)).value : null,
+    );
   }
 
   /** Returns the children that have never run and are not in their queue, as after a failover. */

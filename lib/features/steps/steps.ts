@@ -34,6 +34,7 @@ import { Children } from './children.js';
 import { StepsClearing } from './clearing.js';
 import { PURPOSES } from './encrypted-steps.js';
 import { endJob } from './job-end.js';
+import { mapChildren } from './off-heap.js';
 import { Parking } from './parking.js';
 import {
   fateOfSignal,
@@ -49,6 +50,7 @@ import {
   type StoredSignal,
 } from './run-record.js';
 import { StoppedJobs } from './stopped-jobs.js';
+import { withoutBatch } from './stopped-record.js';
 import { type ShownStep, smallValue, STEP_NAME } from './stored-step.js';
 import { timelineOf, withoutUnknownChildren } from './timeline.js';
 
@@ -226,15 +228,19 @@ export class Steps implements Feature, StepHooks {
     return this.children.outcomes.update(id, withRetryRequest);
   }
 
-  async afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void> {
-    const { id, parent } = job.body;
+  async beforeDelete(job: QueuedJob): Promise<void> {
     await this.stopped.adopt(job);
+    if (job.body.batch) await this.stopped.records.update(job.id, withoutBatch);
+  }
+
+  async afterDelete(id: string, parent: string | undefined, keepsDebts: boolean): Promise<void> {
     const { value: stopped } = await this.stopped.unlist(id);
-    const owes = stopped?.job !== undefined;
-    if (owes && keepsDebts) return;
     // A debt is given up, unless it holds up a parent.
-    if (!(await this.stopped.isNeeded(parent?.id, owes ? undefined : stopped?.batch)))
-      await this.stopped.forget(id);
+    if ((stopped?.job && keepsDebts) || (await this.stopped.isNeeded(parent, undefined))) return;
+    // The failed descendants leave the failed jobs too.
+    const descendants = await this.children.treesOf((await this.parking.readJournal(id)).dependents);
+    await mapChildren(descendants, (each) => this.tracker.records.deleteData(each.id));
+    await this.stopped.forget(id);
   }
 
   async recordEnd(job: QueuedJob, { state }: JobEnd): Promise<void> {

@@ -8,7 +8,7 @@
 // | retrying | owes undos, and their retry has yet to wake it        | retryStarted: owing                                  |
 // | kept     | owes nothing, but it or its parent can yet be retried | noted: any stage                                     |
 //
-// `unlisted()`, `dueNow()` and `checkedAgainLater()` keep the stage. The record is deleted with the journal.
+// `unlisted()`, `withoutBatch()`, `dueNow()` and `checkedAgainLater()` keep the stage. The record is deleted with the journal.
 import * as v from 'valibot';
 import {
   type JobTemplate,
@@ -107,6 +107,11 @@ export function retryStarted(stored: StoppedJob | null): StoppedJob | null {
 /** The job has left the failed jobs. */
 export function unlisted(stored: StoppedJob | null, now: number): StoppedJob | null {
   return stored && { ...stored, isUnlisted: true, checkAt: now + TIMER_LEASE_MS };
+}
+
+/** The job's batch has lost its copy, so the journal need not wait for a retry of that batch. */
+export function withoutBatch(stored: StoppedJob | null): StoppedJob | undefined {
+  return stored?.batch === undefined ? undefined : { ...stored, batch: undefined };
 }
 
 export function dueNow(stored: StoppedJob | null, now: number): StoppedJob | null {

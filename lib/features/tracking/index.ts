@@ -18,6 +18,7 @@ export * from './clearing.js';
 export { type Claim, isStaleDelivery, KNOWN_STATUS } from './claim.js';
 export * from './confirm-claims.js';
 export { DefaultCount, type HistoryLists } from './default-count.js';
+export { deleteFailedJob, type DeletionOptions } from './failed-deletion.js';
 export * from './job-details.js';
 export * from './job-events.js';
 export * from './job-history.js';

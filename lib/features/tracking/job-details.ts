@@ -1,5 +1,11 @@
 import * as v from 'valibot';
-import { ENCRYPTED, type JobBody, MAX_STATE_BYTES, type WireObject } from '../../contract/index.js';
+import {
+  ENCRYPTED,
+  type JobBody,
+  MAX_STATE_BYTES,
+  type QueuedJob,
+  type WireObject,
+} from '../../contract/index.js';
 import { isLocked, type Keyring, openArguments } from '../../encryption/index.js';
 import { type JobDefinition, mayHaveSecrets, type Redact, Secrets } from '../../jobs/index.js';
 import { displayed, MAX_LOG_LINES, storable } from '../../queue/index.js';
@@ -66,6 +72,25 @@ export interface NotedLog {
 }
 
 const NOTES = { kind: 'bullmq-notes', schema: v.object({}), storage: () => null };
+
+/** Whether an encoded job may be one of the BullMQ classes. */
+export function mayHaveNotes(body: string | Uint8Array): boolean {
+  return (typeof body === 'string' ? body : Buffer.from(body.buffer, body.byteOffset, body.length)).includes(
+    '"bullmq":',
+  );
+}
+
+/** Deletes the record with the log of a job of the BullMQ classes. A job that may yet run needs the data of `updateData()` there. */
+export async function deleteNotes(
+  { client }: Records<JobRecord>,
+  { id, queue, body }: QueuedJob,
+  mayRun: boolean,
+): Promise<void> {
+  if (body.metadata['bullmq'] === undefined) return;
+  await new Records<NotedLog>(() => client, NOTES).update(`${queue}:${id}`, (notes) =>
+    notes === null || (mayRun && 'data' in notes) ? undefined : null,
+  );
+}
 
 /** Like `detailsOf()`, with a log that is stored outside the status. */
 export async function readDetails<Result>(

@@ -5,6 +5,8 @@ import { LONGEST_STEPS_SECONDS } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { isDerived, Records, type StateView, type Storage } from '../../state/index.js';
 import {
+  type FailedDelivery,
+  isDeletedError,
   isFinished,
   type JobRecord,
   recordsOfLinks,
@@ -14,7 +16,7 @@ import {
   type TrackedJobState,
   UNSETTLED_KIND,
 } from './job-record.js';
-import { dequeued, neverStored, remembered, rescheduled, stageOfStatus } from './job-status.js';
+import { dequeued, neverStored, remembered, rescheduled, stageOfStatus, withoutData } from './job-status.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -111,6 +113,16 @@ export class JobRecords extends Records<JobRecord> {
     await this.dequeued(id);
   }
 
+  /** Removes the data from the status of a failed job, unless `isDeleted` says that it shows another failure. */
+  async deleteData(
+    id: string,
+    isDeleted: (delivery: FailedDelivery | undefined) => boolean = () => true,
+  ): Promise<void> {
+    const change = (record: JobRecord | null) =>
+      isDeleted(record?.failedDelivery) ? withoutData(record) : undefined;
+    await Promise.all([this.update(id, change), this.unsettled.update(id, change)]);
+  }
+
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */
   cancelLaterLinks(body: JobBody): Promise<void> {
     return this.updateLaterLinks(body, (record) => neverStored(record, Date.now()));
@@ -182,8 +194,12 @@ export class JobRecords extends Records<JobRecord> {
       return { expires, listed: { group: this.groupOf(queue, state), position: pushedAt || 0 } };
     }
     if (isTemporary) return { expires: keptFor(TEMPORARY_SECONDS) };
+    const seconds = retentionSeconds ?? this.historyOf(queue).maxAgeSeconds;
+    // The deletion of a failed job must not restart the retention of its status.
+    const isDeleted = state === 'failed' && isDeletedError(record.error);
+    const ageSeconds = isDeleted ? Math.max(Date.now() - finishedAt, 0) / 1_000 : 0;
     return {
-      expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
+      expires: keptFor(Math.max(seconds - ageSeconds, Math.min(seconds, 1))),
       // Those who wait for the job were notified while its failure was settling.
       notifies: stageOfStatus(record) !== 'failed',
       // A cancelled job joins the history when it leaves its queue, and `events()` reads only the newest entries.

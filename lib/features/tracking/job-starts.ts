@@ -113,6 +113,12 @@ export function failuresCleared(record: JobRecord): StartFields {
   return fieldsOf(record, [], undefined);
 }
 
+export function startsWithoutErrors({ failures, starts }: JobRecord): Pick<JobRecord, 'failures' | 'starts'> {
+  const withoutError = (start: StoredStart): StoredStart => ({ ...start, error: undefined });
+  const ended = starts?.ended.map((entry) => (typeof entry === 'number' ? entry : withoutError(entry))) ?? [];
+  return { failures: failures?.map(withoutError), starts: starts && { ...starts, ended } };
+}
+
 /** What a new start keeps of the earlier ones. `hasGap` says that the backend has counted more attempts than the status. */
 export function earlierStarts(before: JobRecord, hasGap: boolean): Partial<StartFields> {
   const isFirst = before.startedAt === undefined && before.starts === undefined && !mayHaveGaps(before);

@@ -26,6 +26,7 @@
 // | settling, failed              | retryAnnounced                  | retryable                               |
 // | retryable                     | retried                         | waiting                                 |
 // | waiting                       | rejected, failedAgain           | retryable                               |
+// | shown as failed               | withoutData                     | the same stage                          |
 // | waiting, forgetting           | forgetting, notForgotten        | forgetting, waiting                     |
 // | shown as unfinished or failed | cancelled, and its variants     | undoing if steps began, else dequeuing  |
 // | undoing                       | undone, undoneWithoutWorker     | dequeuing                               |
@@ -45,9 +46,11 @@ import type { JobEnd, Verdict } from '../../queue/index.js';
 import { keptArgs } from './job-details.js';
 import {
   claimLeftMs,
+  DELETED_ERROR,
   type FailedDelivery,
   type FinishedJobState,
   hasBegunSteps,
+  isDeletedError,
   isFinished,
   isSameEnd,
   type JobRecord,
@@ -64,6 +67,7 @@ import {
   startEnded,
   startedOutside,
   startFailed,
+  startsWithoutErrors,
   undoStarted,
 } from './job-starts.js';
 import { type MessageKind, mayStart } from './message-kind.js';
@@ -491,7 +495,26 @@ export function endedOutside(
 
 /** The journal of a failed job is about to be deleted, because nothing can retry the job. */
 export function stepsExpired(record: JobRecord | null, timeline: Timeline): Next {
-  return record?.state === 'failed' ? { ...record, timeline } : undefined;
+  if (record?.state !== 'failed') return undefined;
+  return { ...record, timeline: isDeletedError(record.error) ? [] : timeline };
+}
+
+/** An operator deletes a failed job. What keeps a redelivery from running it stays, and so does its metadata. */
+export function withoutData(record: JobRecord | null): Next {
+  if (record?.state !== 'failed' || isDeletedError(record.error)) return undefined;
+  return {
+    ...record,
+    ...startsWithoutErrors(record),
+    error: DELETED_ERROR,
+    exactError: undefined,
+    args: undefined,
+    result: undefined,
+    exactResult: undefined,
+    progress: undefined,
+    log: undefined,
+    runningSteps: undefined,
+    timeline: record.timeline && [],
+  };
 }
 
 /** Stands for a status that the history has dropped. */

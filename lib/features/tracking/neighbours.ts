@@ -1,7 +1,7 @@
 // What tracking needs from the features that build on it. `lib/module/features.ts` supplies them.
 import type { ClearScope, JobBody, QueuedJob, SignalOptions, StepTimeline } from '../../contract/index.js';
 import type { ClassFilter } from './class-filter.js';
-import type { JobRecord, StatusView } from './job-record.js';
+import type { FailedDelivery, JobRecord, StatusView } from './job-record.js';
 
 export interface Neighbours {
   readonly steps: StepHooks;
@@ -23,6 +23,8 @@ export interface BatchHooks {
   heldStatus(id: string, last: JobRecord | null): Promise<JobRecord | null> | undefined;
   /** Called before a failed job is deleted by hand. */
   dropFailed(id: string): Promise<void>;
+  /** Deletes a batch's copies of a failed job, unless `isDeleted` says that they belong to another failure. */
+  deleteCopies(job: JobBody, isDeleted: (delivery: FailedDelivery | undefined) => boolean): Promise<void>;
   /** The failure of a job without a status is recorded in its batch, if anywhere. */
   beforeUntrackedRetry(job: JobBody): Promise<void>;
 }
@@ -57,6 +59,8 @@ export interface StepHooks extends CancelListener {
   afterCancel(id: string): Promise<void>;
   /** Records that an operator asks for the retry of a child. */
   beforeChildRetry(id: string): Promise<unknown>;
+  /** Called before a failed job is deleted by hand. Its batch can no longer retry it. */
+  beforeDelete(job: QueuedJob): Promise<void>;
   /** Deletes the steps of a job that an operator has deleted from the failed jobs. */
-  afterDelete(job: QueuedJob, keepsDebts: boolean): Promise<void>;
+  afterDelete(id: string, parent: string | undefined, keepsDebts: boolean): Promise<void>;
 }

@@ -9,9 +9,9 @@ import {
 } from '../../contract/index.js';
 import { eachPage } from '../../internal/each-page.js';
 import { cancelUnclaimed, removeWithChain } from './cancellation.js';
+import { deleteFailedJob, deleteFailedJobs, type DeletionOptions } from './failed-deletion.js';
 import { type JobRecord, type StatusView, trackedJobOf, waitingRecord } from './job-record.js';
 import {
-  forgetting,
   hasFailedSince,
   isUndoing,
   notForgotten,
@@ -84,39 +84,12 @@ function isAlone({ chain, batch, parent, steps }: JobBody): boolean {
   return chain.length === 0 && !batch && !parent && !steps;
 }
 
-/** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
+/** A retried job is waiting again. `failed-deletion.ts` says what becomes of a deleted one. */
 export function trackingFailedJobs(
   backend: FailedJobsBackend,
   tracker: Tracker,
   onRetried?: OnRetried,
 ): FailedJobChanges {
-  const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
-    const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
-      if (before !== null && failedAt >= before) return [];
-      await tracker.batches.dropFailed(job.id);
-      return job.body.steps || job.body.chain.some(({ track }) => track) ? job : [];
-    });
-    const forget = async (job: QueuedJob) => ((await forgetWithChain(backend, tracker, job)) ? job : []);
-    const deleted = (await Promise.all(chains.flat().map(forget))).flat();
-    // The steps come last, because they take failed children along, which would not be counted.
-    const rest = await flushRest().finally(() => Promise.all(deleted.map((job) => deleteSteps(job, true))));
-    return deleted.length + rest;
-  };
-  const deleteSteps = async (job: QueuedJob, keepsDebts: boolean): Promise<void> =>
-    job.body.steps && tracker.finish(() => tracker.steps.afterDelete(job, keepsDebts));
-  const forgetOne = async (id: string, queue: string | undefined, keepsDebts: boolean): Promise<boolean> => {
-    const stored = await findOnceSettled(backend, tracker, id, queue);
-    // If the job had failed by the next request, it would be deleted without its chain or its steps.
-    if (stored === null) return false;
-    const job = trackedJobOf(stored);
-    // A second failed message of a job is listed under another id.
-    if (job?.id !== id) return backend.forgetFailed(id, queue);
-    await tracker.batches.dropFailed(id);
-    const isDeleted = await forgetWithChain(backend, tracker, job);
-    if (isDeleted) await deleteSteps(job, keepsDebts);
-    return isDeleted;
-  };
-  const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
     async retryFailed(id, queue, serial, found = null) {
       const { job, settled } = await findForRetry(backend, tracker, { id, queue, found });
@@ -128,13 +101,26 @@ export function trackingFailedJobs(
       return outcome;
     },
     retryAllFailed: (queue) => retryAllTracked(backend, tracker, queue, onRetried),
-    forgetFailed: (id, queue) => forgetOne(id, queue, false),
-    flushOne: (id, queue) => forgetOne(id, queue, true),
-    flushFailed: (queue) => flush(queue, null, () => backend.flushFailed(queue)),
-    ...(flushBefore && {
-      flushFailedBefore: (time, queue) => flush(queue, time, () => flushBefore(time, queue)),
+    forgetFailed: (id, queue) => forgetFailedJob(backend, tracker, id, queue),
+    flushOne: (id, queue) => forgetFailedJob(backend, tracker, id, queue, { keepsDebts: true }),
+    flushFailed: (queue) => deleteFailedJobs(backend, tracker, queue),
+    ...(backend.flushFailedBefore && {
+      flushFailedBefore: (time, queue) => deleteFailedJobs(backend, tracker, queue, time),
     }),
   };
+}
+
+/** Like `deleteFailedJob()`, by the job's id. */
+export async function forgetFailedJob(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  id: string,
+  queue: string | undefined,
+  options?: DeletionOptions,
+): Promise<boolean> {
+  const stored = await findOnceSettled(backend, tracker, id, queue);
+  // If the job had failed by the next request, it would be deleted without what depends on it.
+  return stored !== null && deleteFailedJob(backend, tracker, stored, options);
 }
 
 /** A status reads `failed` a moment before its job joins the failed jobs. */
@@ -205,21 +191,6 @@ async function retryAllTracked(
     }),
   );
   return result;
-}
-
-/** A retry may win until the job is deleted, so the later links are only marked until then. */
-async function forgetWithChain(
-  backend: FailedJobsBackend,
-  tracker: Tracker,
-  { id, queue, body }: QueuedJob,
-): Promise<boolean> {
-  const records = tracker.records;
-  await records.updateLaterLinks(body, forgetting);
-  const isDeleted = await backend.forgetFailed(id, queue);
-  await tracker.finish(() =>
-    isDeleted ? records.cancelLaterLinks(body) : records.updateLaterLinks(body, notForgotten),
-  );
-  return isDeleted;
 }
 
 /**

@@ -77,8 +77,10 @@ export class TrackedJob<Result = unknown> {
     const job = `Job ${name} (${this.id})`;
     if (state === 'cancelled')
       throw new JobCancelledException(withLastError(`${job} was cancelled, so it has no result.`, error));
-    if (state === 'failed')
-      throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
+    if (state === 'failed') {
+      const reason = error ? `: ${error.name}: ${error.message}` : ', and was then deleted with its error.';
+      throw new JobFailedException(`${job} failed permanently${reason}`);
+    }
     if (error !== null) throw new UnserializableResultException(error.message);
     // Other callers in this process have the same view.
     const stored = structuredClone(view.value as JobRecord);
