@@ -67,6 +67,7 @@ import {
 } from './inspect/index.js';
 import { QueueSchedules } from './queue-schedules.js';
 import type { Queue } from './queue.js';
+import { rerun, type RerunOptions } from './rerun/index.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
 
 const LIMITS_OPTIONS = strictOptions({ groups: v.optional(LIMIT, 10) });
@@ -135,6 +136,17 @@ export class QueueAdmin {
     const job = await this.#find('reschedule()', id, options);
     if (job instanceof TrackedJob) return job.reschedule(time);
     return (job && (await rescheduleStored(this.#connection, job, delaySeconds))) ?? false;
+  }
+
+  /**
+   * Runs a finished job again, and returns the id that will run. A failed job is retried under its id. For a job that has succeeded
+   * or was cancelled, it pushes a copy, which needs `track: { args: true }` and the job's class.
+   *
+   * @throws UnknownJobException if there is no such job
+   * @throws RerunRejectedException if the job has not finished, its unique key is taken, or its arguments were not kept
+   */
+  rerun(id: string, options: RerunOptions = {}): Promise<string> {
+    return rerun(this.#connection, id, options);
   }
 
   async #find(call: string, id: string, options: Pick<JobQuery, 'queue'>) {

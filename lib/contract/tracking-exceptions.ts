@@ -29,6 +29,32 @@ export class JobCancelledException extends QueueException {
 }
 
 /**
+ * Why `admin.rerun()` has rejected a job.
+ * - `unfinished`: the job has not ended, or another call has just retried it.
+ * - `key-taken`: another job has its unique key.
+ * - `not-kept`: its arguments, group or metadata are no longer stored exactly.
+ * - `args-fixed`: it can run again, but not with these arguments.
+ * - `unsupported`: another method runs this kind of job again. The message names it.
+ */
+export type RerunRejection = 'unfinished' | 'key-taken' | 'not-kept' | 'args-fixed' | 'unsupported';
+
+/**
+ * `admin.rerun()` has not run the job again. `reason` says why.
+ *
+ * @publicApi
+ */
+export class RerunRejectedException extends QueueException {
+  readonly code = 'RERUN_REJECTED';
+
+  constructor(
+    readonly reason: RerunRejection,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/**
  * `result()` stopped waiting. The job is not affected.
  *
  * @publicApi

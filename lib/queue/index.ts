@@ -1,6 +1,7 @@
 export * from './call-limits.js';
 export { type CaptureMetadata, METADATA_SOURCE } from './captured-metadata.js';
 export * from './chains.js';
+export * from './copied-secrets.js';
 export * from './deletion-options.js';
 export * from './failure-of.js';
 export * from './feature.js';

@@ -125,6 +125,8 @@ export interface CheckedPush extends PushRequest {
   /** It needs no record, unless its arguments turn out to be large. */
   readonly mayBeLazy: boolean;
   readonly group: string | undefined;
+  /** The arguments of a copy, which are stored as they are. Encoding them from `job` could apply a schema twice. */
+  readonly stored?: StoredArguments;
 }
 
 /** Throws `InvalidQueueArgumentException` if the value is not a job. */
@@ -355,6 +357,7 @@ export function encodePush(
 }
 
 function argumentsOf(push: CheckedPush, budget: SizeBudget): StoredArguments {
+  if (push.stored !== undefined) return push.stored;
   const { definition, job, target, group } = push;
   const stored = encodeArguments(definition, job, budget);
   const warning = secretGroupWarning(definition, stored.args, group);
@@ -393,7 +396,7 @@ export function templateOf(
 
 /** `where` completes "the limit". A character has at most three bytes. */
 export function assertFitsRecord(
-  { call, definition }: CheckedPush,
+  { call, definition }: Pick<CheckedPush, 'call' | 'definition'>,
   { body }: Pick<NewJob, 'body'>,
   where: string,
 ): void {

@@ -24,6 +24,24 @@ const REFUSALS = {
   signal: 'UnknownJobException',
 };
 
+const KNOWS_CLASSES = new WeakSet<object>();
+
+/** A rerun of a failed job with a new argument. It replies as a retry does, so that the same rules apply. */
+async function rerun(client, cluster: Cluster, action: Action) {
+  if (!KNOWS_CLASSES.has(client))
+    for (const Class of Object.values(cluster.handlers.classes[cluster.version]))
+      client.handle(Class, () => undefined);
+  KNOWS_CLASSES.add(client);
+  action.correction = `correction ${cluster.ledger.actions.indexOf(action)}`;
+  try {
+    await client.admin.rerun(action.job.id, { args: { data: { correction: action.correction } }, ...QUEUE });
+    return 'retried';
+  } catch (error) {
+    if (error.code !== 'RERUN_REJECTED' && error.code !== 'UNKNOWN_JOB') throw error;
+    return error.reason === 'key-taken' ? 'duplicate' : 'missing';
+  }
+}
+
 /** Each gets the client, the event's options, and the job with its handles. */
 const ON_JOB = {
   cancel: ({ admin, job, handle, removes, usesAdmin }) =>
@@ -52,11 +70,13 @@ const ON_JOB = {
       ? handle.reschedule({ delaySeconds: seconds })
       : admin.reschedule(job.id, { delaySeconds: seconds }, QUEUE);
   },
-  retry: ({ admin, job, action }) =>
-    admin.failed.retry(job.id, {
-      queue: job.plan.options.queue ?? 'default',
-      onFailedParent: ({ id }) => (action.parents = [id]),
-    }),
+  retry: ({ admin, job, action, corrects, client, cluster }) =>
+    corrects
+      ? rerun(client, cluster, action)
+      : admin.failed.retry(job.id, {
+          queue: job.plan.options.queue ?? 'default',
+          onFailedParent: ({ id }) => (action.parents = [id]),
+        }),
   retryUndos: ({ admin, job }) => admin.steps.retryUndos(job.id),
   forgetSteps: ({ admin, job }) => admin.steps.forget(job.id),
   forget: ({ admin, job }) => admin.failed.forget(job.id, QUEUE),
@@ -148,7 +168,19 @@ export class Actions {
     try {
       const { queue, admin, clearable, schedules, bull } = client;
       const handle = job && queue.job(job.id, options?.isElsewhere && Elsewhere);
-      const given = { ...options, queue, admin, clearable, schedules, bull, cluster, action, job, handle };
+      const given = {
+        ...options,
+        client,
+        queue,
+        admin,
+        clearable,
+        schedules,
+        bull,
+        cluster,
+        action,
+        job,
+        handle,
+      };
       if (options?.method) action.reply = await this.#callBullMq(client, action);
       else action.reply = await (jobs ? this.#push(client, action) : (ON_QUEUE[type] ?? ON_JOB[type])(given));
     } catch (error) {

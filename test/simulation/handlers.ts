@@ -96,6 +96,7 @@ export class Handlers {
       this.ledger.report(broken`wrong-options: ${job} runs without the metadata or the group of its push.`);
     if (data.pin !== this.ledger.secretOf(plan))
       this.ledger.report(broken`wrong-options: ${job} runs without the sensitive argument of its push.`);
+    if (process.isAlive) this.#checkCorrection(job, data.correction);
     if (data.pin) this.ledger.tag('encrypted', job);
     this.#receive(delivery, data);
     if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
@@ -152,6 +153,21 @@ export class Handlers {
     const job = this.ledger.withId(id).find(({ deliveries }) => deliveries.length > 0);
     if (job.plan.middleware) await this.#run({ job, type: 'middleware' }, job.plan.middleware, signal);
     return next();
+  }
+
+  /** Exception: a second message on a broker keeps the arguments with which it was sent. */
+  #checkCorrection(job: Job, correction?: string) {
+    const reruns = this.ledger.actions.filter((each) => each.job === job && each.correction !== undefined);
+    const { deliveredAt } = job.entries.at(-1);
+    const last = reruns.findLast(({ reply, endedAt }) => reply === 'retried' && endedAt < deliveredAt);
+    // A call without a reply may still take effect.
+    const possible = reruns.filter(
+      ({ reply = 'retried', endedAt }) => reply === 'retried' && endedAt >= (last?.at ?? 0),
+    );
+    const isRight =
+      correction === undefined ? !last : possible.some((each) => each.correction === correction);
+    if (!isRight && !(this.ledger.isBroker && job.tags.has('copy')))
+      this.ledger.report(broken`wrong-options: ${job} runs without the arguments of its last rerun.`);
   }
 
   /** Keeps the secrets in a value for later quotes. If they come from another job, it also logs them. */

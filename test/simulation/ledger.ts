@@ -17,6 +17,8 @@ export interface Action {
   hasThrown?: true;
   /** The ids of the failed parents that a retry has named. */
   parents?: string[];
+  /** The new argument of a rerun. */
+  correction?: string;
   /** The data of a signal. */
   signal?: string;
   /** Only for the creation of a batch or flow: its last known status. */

@@ -30,7 +30,12 @@ export function wrap<T extends object>(target: T, members: object, intercept?: I
 }
 
 /** Returns `target` with other values for some members, and with its methods passed through `intercept`. */
-function intercepted<T extends object>(target: T, members: object, intercept?: Interceptor, prefix = ''): T {
+export function intercepted<T extends object>(
+  target: T,
+  members: object,
+  intercept?: Interceptor,
+  prefix = '',
+): T {
   return new Proxy(target, {
     get(_, name) {
       if (Object.hasOwn(members, name)) return Reflect.get(members, name);

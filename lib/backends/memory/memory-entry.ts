@@ -1,5 +1,5 @@
 import { Heap } from 'heap-js';
-import type { HeaderChanges, JobHeader } from '../../contract/index.js';
+import type { HeaderChanges, JobHeader, NewBody } from '../../contract/index.js';
 
 /** A job of the memory backend. `seq` orders jobs of equal rank, and is kept when the job is released. */
 export interface MemoryEntry {
@@ -37,6 +37,10 @@ function rankOf(entry: MemoryEntry): number {
 export function changeHeader(entry: MemoryEntry, changes: HeaderChanges, step = 1): void {
   entry.serial += step;
   if (entry.header !== null) entry.header = { ...entry.header, ...changes, serial: entry.serial };
+}
+
+export function withNewBody(entry: MemoryEntry, { v, body }: NewBody): MemoryEntry {
+  return { ...entry, body, header: entry.header && { ...entry.header, v } };
 }
 
 function compare(a: MemoryEntry, b: MemoryEntry): number {

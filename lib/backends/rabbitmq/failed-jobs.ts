@@ -4,6 +4,7 @@ import {
   type FailedJobsQuery,
   InvalidQueueArgumentException,
   MAX_FAILED_SCAN,
+  type NewBody,
   type RetryAllResult,
   type RetryOutcome,
   ServerRefused,
@@ -107,10 +108,10 @@ export class RabbitMqFailedJobs {
     return lookups.map(({ id }) => found.get(id) ?? scanning.then(() => null));
   }
 
-  async retry(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
+  async retry(id: string, queue?: string, serial?: number, replacement?: NewBody): Promise<RetryOutcome> {
     const isWanted = ({ header }: StoredFailedJob) => serial === undefined || header?.serial === serial;
     const job = await this.find(id, queue, async (letter) => {
-      if (isWanted(letter.job)) await this.#republish(letter);
+      if (isWanted(letter.job)) await this.#republish(letter, replacement);
     });
     return job !== null && isWanted(job) ? 'retried' : 'missing';
   }
@@ -225,17 +226,17 @@ export class RabbitMqFailedJobs {
   }
 
   /** A crash between the publish and the removal leaves the job in both queues, but never loses it. */
-  async #republish(letter: DeadLetter): Promise<void> {
+  async #republish(letter: DeadLetter, replacement?: NewBody): Promise<void> {
     const { queue } = letter.job;
     const { content, contentType, headers } = receivedContent(letter.message);
     const sent = await sendMessage(this.#publishing, 'retry()', {
       queue,
       to: 'work',
       delaySeconds: 0,
-      content,
+      content: replacement ? Buffer.from(replacement.body) : content,
       contentType,
       level: levelOf({ priority: headers?.['priority'] }, this.#publishing.settings.maxPriority),
-      headers: retriedHeaders(headers),
+      headers: { ...retriedHeaders(headers), ...(replacement && { v: replacement.v }) },
     });
     if (sent.status !== 'applied') throw sent.error;
     this.#onRetried(queue);

@@ -14,6 +14,7 @@ import {
   type LocatedBackend,
   type Location,
   type MultiConsumingBackend,
+  type NewBody,
   type NewJob,
   type QueueBackend,
   type QueueCounts,
@@ -192,6 +193,10 @@ export class RabbitMqBackend
 
   retryFailed(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
     return this.#failed.retry(id, queue, serial);
+  }
+
+  retryFailedWith(id: string, queue: string, serial: number, replacement: NewBody): Promise<RetryOutcome> {
+    return this.#failed.retry(id, queue, serial, replacement);
   }
 
   retryAllFailed(queue?: string, onRetried?: (id: string) => void): Promise<RetryAllResult> {

@@ -5,6 +5,7 @@ import {
   type Failure,
   invalidCursor,
   type JobRun,
+  type NewBody,
   pageOf,
   type PlacedPage,
   placedPage,
@@ -16,8 +17,9 @@ import {
 } from '../../contract/index.js';
 import { Batchers, deleteInBatches } from '../../internal/batcher.js';
 import type { Keyspace } from './keyspace.js';
-import { readMember } from './member.js';
+import { readMember, refOf } from './member.js';
 import { translated } from './server-errors.js';
+import type { SizeLimit } from './size-limit.js';
 
 /** The most failed jobs that one script moves or deletes. */
 const BATCH_SIZE = 100;
@@ -46,13 +48,15 @@ export class FailedJobs {
   };
 
   readonly #keyspace: Keyspace;
+  readonly #sizeLimit: SizeLimit;
   readonly #onRetried: (queue: string) => void;
   readonly #deletions = new Batchers<string, number>((queue) => ({
     maxCount: BATCH_SIZE,
     send: (ids) => this.#keyspace.run<number[]>('forgetFailed', queue, ids),
   }));
 
-  constructor(keyspace: Keyspace, onRetried: (queue: string) => void) {
+  constructor(keyspace: Keyspace, sizeLimit: SizeLimit, onRetried: (queue: string) => void) {
+    this.#sizeLimit = sizeLimit;
     this.#keyspace = keyspace;
     this.#onRetried = onRetried;
   }
@@ -99,6 +103,12 @@ export class FailedJobs {
 
   retry(id: string, queue?: string, serial?: number): Promise<RetryOutcome> {
     return this.#inAnyQueue(queue, 'missing', (name) => this.#retryOneIn(name, id, serial));
+  }
+
+  async retryWith(id: string, queue: string, serial: number, replacement: NewBody): Promise<RetryOutcome> {
+    const tooLarge = await this.#sizeLimit.check([{ id, queue, body: replacement.body }], 'rerun()');
+    if (tooLarge) throw tooLarge;
+    return (await this.#retryIn(queue, [id], serial, replacement))[0] ?? 'missing';
   }
 
   /** Oldest first, up to the newest failure at the start, so that a job that fails again is not retried twice. */
@@ -155,8 +165,15 @@ export class FailedJobs {
     return (await this.#retryIn(queue, [id], serial))[0] ?? 'missing';
   }
 
-  async #retryIn(queue: string, ids: readonly string[], serial?: number): Promise<RetryOutcome[]> {
-    const replies = await this.#keyspace.run<number[]>('retryFailed', queue, [serial ?? '', ...ids]);
+  async #retryIn(
+    queue: string,
+    ids: readonly string[],
+    serial?: number,
+    replacement?: NewBody,
+  ): Promise<RetryOutcome[]> {
+    const { v = '', body = '' } = replacement ?? {};
+    const args = [serial ?? '', v, refOf(body), body, ...ids];
+    const replies = await this.#keyspace.run<number[]>('retryFailed', queue, args);
     const outcomes = replies.map((reply) => OUTCOMES[reply] ?? 'missing');
     if (outcomes.includes('retried')) this.#onRetried(queue);
     return outcomes;

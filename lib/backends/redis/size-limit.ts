@@ -27,10 +27,13 @@ export class SizeLimit {
   }
 
   /** Whether the job is larger than the server is known to accept. */
-  readonly needsCheck = ({ body }: NewJob): boolean => isLargerThan(this.#acceptedBytes, body);
+  readonly needsCheck = ({ body }: Pick<NewJob, 'body'>): boolean => isLargerThan(this.#acceptedBytes, body);
 
   /** Returns the error for the first job that is too large, or null. Rejects as `RedisConnection.send()` does. */
-  async check(jobs: readonly NewJob[], action: string): Promise<UnserializableJobException | null> {
+  async check(
+    jobs: readonly Pick<NewJob, 'id' | 'queue' | 'body'>[],
+    action: string,
+  ): Promise<UnserializableJobException | null> {
     for (const job of jobs) {
       if (!this.needsCheck(job)) continue;
       const bytes = Buffer.byteLength(job.body);

@@ -1,6 +1,7 @@
 import {
   type FailedJobsPage,
   type FailedJobsQuery,
+  type NewBody,
   pageOf,
   placeOfCursor,
   type RetryAllResult,
@@ -62,7 +63,15 @@ export class SqlFailedJobs {
   async retry(id: string, serial?: number): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
     if (await this.#retries.add({ id, serial })) return 'retried';
-    const batch = await this.#run((session, dialect) => dialect.retryOneFailed(session, id, serial), 'push');
+    return this.#retryOne((session, dialect) => dialect.retryOneFailed(session, id, serial));
+  }
+
+  retryWith(id: string, serial: number, replacement: NewBody): Promise<RetryOutcome> {
+    return this.#retryOne((session, dialect) => dialect.retryOneFailed(session, id, serial, replacement));
+  }
+
+  async #retryOne(work: Work<{ queues: string[]; duplicates: number }>): Promise<RetryOutcome> {
+    const batch = await this.#run(work, 'push');
     const [queue] = batch.queues;
     if (queue === undefined) return batch.duplicates === 1 ? 'duplicate' : 'missing';
     this.#notifications.notify(queue);

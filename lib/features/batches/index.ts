@@ -7,6 +7,7 @@ export { BATCH_PREFIX } from './batch-records.js';
 export * from './batch-runs.js';
 export * from './batches.js';
 export * from './find-node.js';
+export * from './member-arguments.js';
 export { isRetried } from './member-retries.js';
 export { COUNTS, MEMBER } from './member-states.js';
 export * from './trees.js';

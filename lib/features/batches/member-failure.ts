@@ -1,6 +1,7 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { JobBody, QueuedJob } from '../../contract/index.js';
 import { NO_MARKS, Secrets } from '../../jobs/index.js';
-import { dueAtTime, type JobTemplate } from '../../state/index.js';
+import { dueAtTime, encodeTemplate, type JobTemplate } from '../../state/index.js';
 import { type FailedDelivery, kindOfMessage } from '../tracking/index.js';
 
 /** A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. */
@@ -36,9 +37,18 @@ export function withFailure(stored: MemberFailure | null, failure: MemberFailure
   if (stored === null) return failure;
   if (isReplaced(failure.body, stored) || (stored.isRetried && stored.failedAt === failure.failedAt))
     return undefined;
-  return isSameStage(stored.body, failure.body)
-    ? { ...failure, replacedUntil: stored.replacedUntil }
-    : failure;
+  if (!isSameStage(stored.body, failure.body)) return failure;
+  // A repair reports a failure again. Since the first report, `rerun()` may have given the copy new arguments.
+  const latest = stored.failedAt === failure.failedAt ? withArgumentsOf(stored, failure) : failure;
+  return { ...latest, replacedUntil: stored.replacedUntil };
+}
+
+/** The envelope version and the required features follow from the arguments. */
+export function withArgumentsOf<Job extends JobTemplate>(source: JobTemplate, job: Job): Job {
+  if (!isSameStage(source.body, job.body) || isDeepStrictEqual(source.body.args, job.body.args)) return job;
+  const { args, undefinedArgs } = source.body;
+  const { header, body } = encodeTemplate(job.queue, { ...job.body, args, undefinedArgs }, job.header);
+  return { ...job, header, body };
 }
 
 export function withRetry(job: JobBody, stored: MemberFailure | null): MemberFailure | undefined {

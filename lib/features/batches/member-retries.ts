@@ -12,7 +12,14 @@ import { newJobOf, type Records, WithEffects } from '../../state/index.js';
 import { prepareRetry, stateIn, type Tracker } from '../tracking/index.js';
 import { memberIdOf } from './batch-record.js';
 import type { BatchRecords } from './batch-records.js';
-import { copyOf, isReplaced, type MemberFailure, replacedBy, withRetry } from './member-failure.js';
+import {
+  copyOf,
+  isReplaced,
+  type MemberFailure,
+  replacedBy,
+  withArgumentsOf,
+  withRetry,
+} from './member-failure.js';
 
 const APPLIED: StoreOutcome = { status: 'applied' };
 
@@ -77,13 +84,16 @@ export class MemberRetries {
     failure: MemberFailure,
   ): Promise<StoreOutcome> {
     const copy = copyOf(failure, Date.now());
-    const job = newJobOf(copy);
+    // Since `failure` was read, `rerun()` may have retried the job with new arguments. This copy replaces that job.
+    const jobFor = (stored: MemberFailure | null) => newJobOf(withArgumentsOf(stored ?? copy, copy));
     let view = await failures.update(key, (stored) => {
       const value = replacedBy(copy, stored);
-      return stored && value && new WithEffects(stored, { completion: () => ({ value, store: [job] }) });
+      return (
+        stored && value && new WithEffects(stored, { completion: () => ({ value, store: [jobFor(stored)] }) })
+      );
     });
     if (replacedBy(copy, view.value) !== undefined) {
-      const outcome = await this.#copies.add(job);
+      const outcome = await this.#copies.add(jobFor(view.value));
       if (outcome.status !== 'applied') return outcome;
       view = await failures.update(key, (stored) => replacedBy(copy, stored), view);
     }

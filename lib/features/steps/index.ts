@@ -1,4 +1,5 @@
 export { describeFailedParent, RetriedChildren, stillFailed } from './failed-parents.js';
+export * from './fixed-arguments.js';
 export { runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';

@@ -24,6 +24,7 @@ import {
   type RecordChange,
   type RecordWatcher,
 } from '../../state/index.js';
+import { withCopyFacts } from './copy-facts.js';
 import { LogTail, withoutSecrets } from './job-details.js';
 import { claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import { type JobRecords, keptFor } from './job-records.js';
@@ -170,7 +171,8 @@ export class Claim implements RecordWatcher<StatusView> {
 
   #fresh(): JobRecord {
     const { job, definition } = this.#delivery;
-    return withoutSecrets(waitingRecord(job.body, job.queue), definition, () => job.args);
+    const record = withCopyFacts(waitingRecord(job.body, job.queue), job.body, job.header.uniqueKey);
+    return withoutSecrets(record, definition, () => job.args);
   }
 
   /** Takes the claim, unless the job has ended or is claimed by another run. Returns the record. */

@@ -17,6 +17,7 @@ export * from './class-filter.js';
 export * from './clearing.js';
 export { type Claim, isStaleDelivery, KNOWN_STATUS } from './claim.js';
 export * from './confirm-claims.js';
+export { TRACE_KEYS } from './copy-facts.js';
 export { DefaultCount, type HistoryLists } from './default-count.js';
 export * from './job-details.js';
 export * from './job-events.js';

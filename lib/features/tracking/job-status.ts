@@ -42,6 +42,7 @@
 // transition returns undefined to leave the status as it is.
 import type { Capabilities, JobBody, QueuedJob, ReserveClaim, StoredResult } from '../../contract/index.js';
 import type { JobEnd, Verdict } from '../../queue/index.js';
+import { withCopyFacts } from './copy-facts.js';
 import { keptArgs } from './job-details.js';
 import {
   claimLeftMs,
@@ -371,12 +372,20 @@ export function undoneWithoutWorker(view: StatusView, timeline: Timeline): Next 
 /** A cancelled job has left its queue, so its retention starts. */
 export function dequeued(record: JobRecord | null, view: StatusView, body?: JobBody): Next {
   if (record === null || stageOfStatus(record) !== 'dequeuing') return undefined;
-  return { ...withClaimLeft(record, view), isQueued: undefined, args: body && keptArgs(body) };
+  return {
+    ...withClaimLeft(withCopyFacts(record, body), view),
+    isQueued: undefined,
+    args: body && keptArgs(body),
+  };
 }
 
 /** Cancels a job without begun steps, in the commit that removes its message. */
 export function removedFromQueue(waiting: JobRecord, body: JobBody, now: number): JobRecord {
-  return { ...finished(waiting, 'cancelled', now), claimMs: undefined, args: keptArgs(body) };
+  return {
+    ...finished(withCopyFacts(waiting, body), 'cancelled', now),
+    claimMs: undefined,
+    args: keptArgs(body),
+  };
 }
 
 // The later links of a chain

@@ -60,8 +60,8 @@ export function statusOfMessage(
 /** Returns the value of an outcome for a job that has succeeded in its first start. */
 export function outcomeValueOf(succeeded: JobRecord): string {
   const { name, pushedAt, startedAt = 0, finishedAt = 0, worker, appVersion } = succeeded;
-  const { args, result, exactResult, error, metadata, group, progress, log } = succeeded;
-  const more = { args, result, exactResult, error, metadata, group, progress, log };
+  const { args, result, exactResult, error, metadata, group, progress, log, forCopy } = succeeded;
+  const more = { args, result, exactResult, error, metadata, group, progress, log, forCopy };
   const stored = [name, startedAt - pushedAt, finishedAt - startedAt, worker, appVersion] as const;
   const hasMore =
     result !== undefined || (args ?? error ?? metadata ?? group ?? progress ?? log) !== undefined;

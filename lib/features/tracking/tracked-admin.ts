@@ -89,6 +89,7 @@ export function trackingFailedJobs(
   backend: FailedJobsBackend,
   tracker: Tracker,
   onRetried?: OnRetried,
+  requeuer: Pick<FailedJobsBackend, 'retryFailed'> = backend,
 ): FailedJobChanges {
   const flush = async (queue: string | undefined, before: Date | null, flushRest: () => Promise<number>) => {
     const chains = await mapFailed(backend, queue, async (job, { failedAt }) => {
@@ -121,7 +122,7 @@ export function trackingFailedJobs(
     async retryFailed(id, queue, serial, found = null) {
       const { job, settled } = await findForRetry(backend, tracker, { id, queue, found });
       const markWaiting = job && (await prepareRetry(tracker, job, serial, settled));
-      const outcome = await backend.retryFailed(id, queue, serial);
+      const outcome = await requeuer.retryFailed(id, queue, serial);
       if (outcome !== 'retried') return outcome;
       await markWaiting?.();
       if (job?.body.parent) onRetried?.(job.body);

@@ -12,7 +12,7 @@ export function assertNoPlaceholder(secrets: unknown): void {
 }
 
 /** A longer string may quote a placeholder on purpose. */
-function hasPlaceholder(value: unknown): boolean {
+export function hasPlaceholder(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return value === ENCRYPTED || value === REDACTED;
   if (Array.isArray(value)) return value.some(hasPlaceholder);
   for (const key in value) if (hasPlaceholder(value[key as keyof object])) return true;

@@ -1,12 +1,15 @@
 import assert from 'node:assert/strict';
 import { FailedJobs } from '../../api/index.js';
 import {
+  encodeEnvelope,
   type FailedJobsBackend,
   graceRoundsOf,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
+  replacesBodies,
   type StoredFailedJob,
 } from '../../contract/index.js';
+import type { PushOptions } from '../../queue/index.js';
 import { SECOND, topic } from './conformance-case.js';
 import { allPages, at, expectEach, expectInvalid, expectSame } from './expect.js';
 import { malformedKinds, rawItem } from './fixtures.js';
@@ -30,6 +33,22 @@ async function failNote(session: Session, text: string, options: { queue?: strin
   const id = await session.push(text, options);
   await session.settler.fail(await session.take(options.queue), new Error(`no ${text}`), 'exhausted');
   return id;
+}
+
+/** Fails a job, and returns a function that retries it with another text. Returns null unless the backend is a built-in one. */
+export async function failedForNewText(session: Session, text: string, options: PushOptions = {}) {
+  const { backend, queue } = session;
+  if (!replacesBodies(backend)) return null;
+  const job = await session.pushAndTake(text, options);
+  await session.fail(job);
+  const serial = Number((await backend.findFailed(job.id, queue))?.header?.serial);
+  return (newText: string, serialOffset = 0) => {
+    const { header, body } = encodeEnvelope(
+      { ...job.body, args: { text: newText }, undefinedArgs: ['more'] },
+      job.header,
+    );
+    return backend.retryFailedWith(job.id, queue, serial + serialOffset, { v: header.v, body });
+  };
 }
 
 /** How far the server's clock may differ from ours. */
@@ -257,6 +276,42 @@ export const failedCases = [
       await session.ackNext();
       expectSame(await retry(), 'retried', 'a retry with a free key');
       expectSame(await session.pushKey('k'), null, 'a duplicate of the retried job');
+    },
+  ),
+  failedCase('a built-in backend replaces the body and the version in a retry, once', async (session) => {
+    const [small, large] = ['a', 'é'.repeat(5_000)];
+    for (const [text, newText] of [
+      [small, large],
+      [large, small],
+    ] as const) {
+      const retryWith = await failedForNewText(session, text);
+      if (retryWith === null) return;
+      expectSame(await retryWith('other', 1), 'missing', 'a retry of another serial');
+      expectSame(await retryWith(newText), 'retried', 'retryFailedWith()');
+      expectSame(await retryWith('other'), 'missing', 'a second retry');
+      await session.expectCounts({ ready: 1, failed: 0 });
+      const job = await session.take();
+      expectSame(
+        [job.args['text'], job.header.v, job.attempts],
+        [newText, 2, 1],
+        'text, version and attempt',
+      );
+      await session.settler.ack(job);
+    }
+  }),
+  failedCase(
+    'a built-in backend keeps the old body while the key is held',
+    { unique: true },
+    async (session) => {
+      const retryWith = await failedForNewText(session, 'old', { uniqueKey: 'k' });
+      if (retryWith === null) return;
+      await session.pushKey('k');
+      expectSame(await retryWith('new'), 'duplicate', 'a retry with a held key');
+      assert.match(String(at(await listed(session), 0).body), /"old"/);
+      await session.ackNext();
+      expectSame(await retryWith('new'), 'retried', 'a retry with a free key');
+      expectSame(await session.pushKey('k'), null, 'a duplicate of the retried job');
+      await session.expectNext('new');
     },
   ),
 

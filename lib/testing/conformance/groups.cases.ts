@@ -12,6 +12,7 @@ import {
 } from '../../contract/index.js';
 import { topic } from './conformance-case.js';
 import { allPages, at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
+import { failedForNewText } from './failed.cases.js';
 import { goodBody, Note } from './fixtures.js';
 import type { Session } from './session.js';
 
@@ -164,6 +165,16 @@ export const groupCases = [
     await s.expectNothing('the group is paused');
     await s.passDelay();
     await s.expectAttempt(1);
+  }),
+
+  group('a built-in backend returns a job with a new body to its group', { failedJobs: 'yes' }, async (s) => {
+    const retryWith = await failedForNewText(s, 'a1', { group: 'a' });
+    if (retryWith === null) return;
+    await pauseFor(s, 'a');
+    expectSame(await retryWith('a2'), 'retried', 'retryFailedWith()');
+    await s.expectNothing('the group is paused');
+    await s.passDelay();
+    await s.expectNext('a2');
   }),
 
   group(

@@ -48,6 +48,7 @@ export const OPERATIONS: Record<string, Operation> = {
   clearHistory: call('wipeHistory'),
 
   retry: call('retry'),
+  rerun: call('retry', { corrects: true }),
   retryChild: call('retry', {}, 'child'),
   retryAll: call('retryAll'),
   retryMatching: call('retryAll', { usesFilter: true }),

@@ -100,7 +100,7 @@ const JOBS: Record<string, State> = {
   failed: {
     work: push(job(TRACK, FAILS)),
     is: 'failed',
-    operations: 'run+retry retryAll retryMatching retry+cancel forget flush forgetMatching',
+    operations: 'run+retry rerun rerun+retry retryAll retryMatching retry+cancel forget flush forgetMatching',
   },
   succeeded: { work: push(job(TRACK)), is: 'succeeded', operations: 'clearHistory' },
   chain: {
@@ -207,7 +207,7 @@ const KEYS: Record<string, State> = {
   keyedFailed: {
     work: push(job({ ...KEY, ...TRACK }, { ...FAILS, ms: 300 })),
     is: 'failed',
-    operations: 'run+drop retry+drop retry+lateDrop retryAll drop+retry',
+    operations: 'run+drop retry+drop rerun+drop retry+lateDrop retryAll drop+retry',
   },
   keyedParked: {
     work: push(withSteps([UNDOABLE, SLEEP, RUN], KEY)),
@@ -395,12 +395,12 @@ const BATCHES: Record<string, State> = {
   failedMember: {
     work: many('batch', [job(TRACK, FAILS)]),
     is: 'failed',
-    operations: 'run+retryBatch retry forget+retryBatch',
+    operations: 'run+retryBatch retry rerun+retryBatch forget+retryBatch',
   },
   failedUntrackedMember: {
     work: many('batch', [job({}, { does: ['fail', 'fail'] }), named('other')]),
     is: 'failed',
-    operations: 'run+retry retryBatch+retryBatch',
+    operations: 'run+retry retryBatch+retryBatch rerun+retryBatch retryBatch+rerun',
   },
   flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch' },
   /** After its retry, the member is still at work when a timer repairs the report of its failure. */

@@ -1,4 +1,4 @@
-import { decodeItem, type NewJob, parseLimits } from '../../../contract/index.js';
+import { decodeItem, type NewBody, type NewJob, parseLimits } from '../../../contract/index.js';
 import { first, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, rawHeaderOf } from '../job-row.js';
@@ -14,22 +14,28 @@ type GroupedJob = NewJob & { readonly group: string };
 
 /**
  * Copies locked failed jobs to their queues, and returns those whose unique key was free. Call inside a transaction. A grouped
- * job goes straight to the end of its group, and `requeue` gets the others.
+ * job goes straight to the end of its group. A job with a `replacement` is inserted likewise, and `requeue` gets the others.
  */
 export async function retryWithGroups(
   session: SqlSession,
   dialect: Dialect,
   failed: readonly SqlRow[],
   requeue: (plain: readonly SqlRow[]) => Promise<readonly SqlRow[]>,
+  replacement?: NewBody,
 ): Promise<readonly SqlRow[]> {
-  const jobs = failed.map(groupedJobOf);
-  const grouped = jobs.filter((job) => job !== null);
-  if (grouped.length === 0) return requeue(failed);
+  const jobs = failed.map((row) => {
+    const job = retriedJobOf({ ...row, ...replacement });
+    if (replacement && job === null)
+      throw new TypeError('Internal error: the new body of a job is malformed.');
+    return replacement || isGrouped(job) ? job : null;
+  });
+  const inserted = jobs.filter((job) => job !== null);
+  if (inserted.length === 0) return requeue(failed);
   const plain = failed.filter((_, index) => jobs[index] === null);
   const requeued = plain.length === 0 ? [] : await requeue(plain);
-  const stored = await dialect.insert(session, grouped);
+  const stored = await dialect.insert(session, inserted);
   const byQueue = Map.groupBy(
-    grouped.filter((_, index) => stored[index]),
+    inserted.filter((_, index) => stored[index]).filter(isGrouped),
     ({ queue }) => queue,
   );
   // Two retries take the locks of queues in the same order.
@@ -41,8 +47,12 @@ export async function retryWithGroups(
   ];
 }
 
-/** Returns null if the job has no group, or if this version cannot decode it. A worker then deals with it. */
-function groupedJobOf(row: SqlRow): GroupedJob | null {
+function isGrouped(job: NewJob | null): job is GroupedJob {
+  return job?.group !== undefined;
+}
+
+/** Returns null if the row was read without its body, or if this version cannot decode it. A worker then deals with it. */
+function retriedJobOf(row: SqlRow): NewJob | null {
   if (row['body'] === null) return null;
   const [id, queue, body] = [String(row['id']), String(row['queue']), decodeStoredBody(row['body'])];
   const reset = { ...row, serial: Number(row['serial']) + 1, attempts: 0, deferrals: 0, grace_rounds: 0 };
@@ -52,7 +62,7 @@ function groupedJobOf(row: SqlRow): GroupedJob | null {
     header,
     body: { group },
   } = decoded.job;
-  return group === undefined ? null : { id, queue, header, body, delaySeconds: 0, group };
+  return { id, queue, header, body, delaySeconds: 0, group };
 }
 
 /**
