@@ -1,6 +1,7 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { JobBody, QueuedJob } from '../../contract/index.js';
 import { NO_MARKS, Secrets } from '../../jobs/index.js';
-import { dueAtTime, type JobTemplate } from '../../state/index.js';
+import { dueAtTime, encodeTemplate, type JobTemplate } from '../../state/index.js';
 import { DELETED_ERROR, type FailedDelivery, isDeletedError, kindOfMessage } from '../tracking/index.js';
 
 /**
@@ -42,9 +43,18 @@ export function withFailure(stored: MemberFailure | null, failure: MemberFailure
   // A slow worker reports the failure of a deleted job once more, and so does a redelivery.
   if (isDeletedMember(stored) && (failure.failedAt <= stored.failedAt || isDeletedMember(failure)))
     return stored;
-  return isSameStage(stored.body, failure.body)
-    ? { ...failure, replacedUntil: stored.replacedUntil }
-    : failure;
+  if (!isSameStage(stored.body, failure.body)) return failure;
+  // A repair reports a failure again. Since the first report, `rerun()` may have given the copy new arguments.
+  const latest = stored.failedAt === failure.failedAt ? withArgumentsOf(stored, failure) : failure;
+  return { ...latest, replacedUntil: stored.replacedUntil };
+}
+
+/** The envelope version and the required features follow from the arguments. */
+export function withArgumentsOf<Job extends JobTemplate>(source: JobTemplate, job: Job): Job {
+  if (!isSameStage(source.body, job.body) || isDeepStrictEqual(source.body.args, job.body.args)) return job;
+  const { args, undefinedArgs } = source.body;
+  const { header, body } = encodeTemplate(job.queue, { ...job.body, args, undefinedArgs }, job.header);
+  return { ...job, header, body };
 }
 
 export function isDeletedMember(failure: MemberFailure | null): boolean {

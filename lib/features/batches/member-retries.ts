@@ -18,6 +18,7 @@ import {
   isReplaced,
   type MemberFailure,
   replacedBy,
+  withArgumentsOf,
   withRetry,
 } from './member-failure.js';
 
@@ -89,15 +90,18 @@ export class MemberRetries {
     failure: MemberFailure,
   ): Promise<StoreOutcome> {
     const copy = copyOf(failure, Date.now());
-    const job = newJobOf(copy);
+    // Since `failure` was read, `rerun()` may have retried the job with new arguments. This copy replaces that job.
+    const jobFor = (stored: MemberFailure | null) => newJobOf(withArgumentsOf(stored ?? copy, copy));
     let view = await failures.update(key, (stored) => {
       const value = isDeletedMember(stored) ? undefined : replacedBy(copy, stored);
-      return stored && value && new WithEffects(stored, { completion: () => ({ value, store: [job] }) });
+      return (
+        stored && value && new WithEffects(stored, { completion: () => ({ value, store: [jobFor(stored)] }) })
+      );
     });
     // The job was missing because an operator has deleted it since this retry read the copy.
     if (isDeletedMember(view.value)) return DELETED;
     if (replacedBy(copy, view.value) !== undefined) {
-      const outcome = await this.#copies.add(job);
+      const outcome = await this.#copies.add(jobFor(view.value));
       if (outcome.status !== 'applied') return outcome;
       view = await failures.update(key, (stored) => replacedBy(copy, stored), view);
     }

@@ -89,12 +89,13 @@ export function trackingFailedJobs(
   backend: FailedJobsBackend,
   tracker: Tracker,
   onRetried?: OnRetried,
+  requeuer: Pick<FailedJobsBackend, 'retryFailed'> = backend,
 ): FailedJobChanges {
   return {
     async retryFailed(id, queue, serial, found = null) {
       const { job, settled } = await findForRetry(backend, tracker, { id, queue, found });
       const markWaiting = job && (await prepareRetry(tracker, job, serial, settled));
-      const outcome = await backend.retryFailed(id, queue, serial);
+      const outcome = await requeuer.retryFailed(id, queue, serial);
       if (outcome !== 'retried') return outcome;
       await markWaiting?.();
       if (job?.body.parent) onRetried?.(job.body);
