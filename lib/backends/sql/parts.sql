@@ -154,6 +154,25 @@ from kinetis_queue_jobs
 order by seq
 limit kinetis_limit()
 
+-- name: inboxColumns
+-- The columns of a row of the inbox. Oversized texts are cut or left out, and SQLite's bytes are read as text.
+/*if postgresql:
+  id, name, queue, priority, inserted_at, grace_from, kinetis_now() as now, octet_length(args) as bytes,
+  case when octet_length(args) <= :maxBytes then args end as args, extract(epoch from run_at) as run_at,
+  left(unique_key, :maxLength) as unique_key, left(metadata, :maxLength) as metadata, left(on_duplicate, :maxLength) as policy */
+/*if mysql:
+  cast(id as char) as id, rtrim(name) as name, queue, priority, unix_timestamp(inserted_at) * 1000 as inserted_at, grace_from,
+  kinetis_now() as now, length(args) as bytes, if(length(args) <= :maxBytes, args, null) as args,
+  unix_timestamp(run_at) as run_at, left(unique_key, :maxLength) as unique_key, left(metadata, :maxLength) as metadata,
+  on_duplicate as policy */
+/*if sqlite:
+  cast(id as text) as id, inserted_at, grace_from, kinetis_now() as now, length(cast(args as blob)) as bytes,
+  substr(cast(name as text), 1, :maxLength) as name, substr(cast(queue as text), 1, :maxLength) as queue,
+  iif(length(cast(args as blob)) <= :maxBytes, cast(args as text), null) as args, unixepoch(run_at, 'subsec') as run_at,
+  substr(cast(priority as text), 1, :maxLength) as priority,
+  substr(cast(unique_key as text), 1, :maxLength) as unique_key, substr(cast(metadata as text), 1, :maxLength) as metadata,
+  substr(cast(on_duplicate as text), 1, :maxLength) as policy */
+
 -- name: isUnknownInboxRow
 -- A row of the inbox that has none of the names, and whose grace is over or has not begun. If a worker that has its class has
 -- postponed it, that worker gets a minute to try it again.

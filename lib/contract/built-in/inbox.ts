@@ -1,5 +1,6 @@
 // The table into which other programs insert jobs. Only the SQL backend has one.
 import type { Finding } from '../diagnosis.js';
+import type { StoredFailedJob } from '../optional/failed-jobs.js';
 import type { QueueBackend } from '../queue-backend.js';
 import type { Failure } from '../settlement.js';
 
@@ -24,7 +25,7 @@ export interface ListedRow {
   readonly bytes: number;
 }
 
-/** A locked row. Its times are milliseconds since 1970 on the database's clock. */
+/** Its times are milliseconds since 1970 on the database's clock. */
 export interface InboxRow extends ListedRow {
   readonly columns: InboxColumns;
   readonly now: number;
@@ -101,6 +102,12 @@ export interface InboxTable {
    * row. With a `warning`, it may miss some.
    */
   checkRowSecurity(): Promise<Finding | null>;
+  /** Yields all committed rows. A large row has a page to itself. It locks nothing. */
+  read(): AsyncIterable<readonly InboxRow[]>;
+  /** Waits for the locks of the rows, deletes those that are still there, and returns their ids. Rejects if one stays. */
+  remove(ids: readonly string[]): Promise<string[]>;
+  /** Returns the row that a failed job holds, or null. It has the queue of the failed job, and the time of the failure. */
+  rowOfFailedJob(stored: StoredFailedJob): InboxRow | null;
   /** Reads all waiting rows. */
   count(): Promise<readonly InboxCounts[]>;
 }

@@ -111,15 +111,19 @@ export function failedRow(
   reason: Error,
   cause: FailureCause = 'fatal',
 ): Conversion {
-  const { queue } = row.columns;
   const name = definition?.name ?? shownNameOf(row);
-  const job = { id: newId(), class: name, queue: isName(queue) ? queue : (definition?.queue ?? 'default') };
+  const job = { id: newId(), class: name, queue: queueOfRow(row, definition) };
+  // The failed job of an oversized row has its id and its name only here, where the backend reads them.
   const message = `${reason.message} This was row ${row.id} of the inbox, for ${name}.`;
   const error =
     reason instanceof JobReconstructionException
       ? new JobReconstructionException(reason.reason, message)
       : new InvalidQueueArgumentException(message);
   return { row, action: 'fail', job, error, failure: failureOf(error, cause) };
+}
+
+export function queueOfRow({ columns: { queue } }: InboxRow, definition: JobDefinition | null): string {
+  return isName(queue) ? queue : (definition?.queue ?? 'default');
 }
 
 /** A producer that swaps two columns puts its arguments into the name. */

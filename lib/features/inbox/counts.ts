@@ -72,7 +72,8 @@ export async function checkInboxSecurity(connection: QueueConnection): Promise<F
   });
 }
 
-function visibleInboxOf(connection: QueueConnection) {
+/** The inbox of a connection that has the option, or of one that the CLI has opened. */
+export function visibleInboxOf(connection: QueueConnection) {
   const { name, backend } = outboxOf(connection) ?? connection;
   const table = inboxTableOf(backend);
   if (table === null) return null;
@@ -101,6 +102,6 @@ export function failedRowsNote({ connection }: InboxStatus, shownConnection: str
 }
 
 /** An application without the inbox lacks its table, or the permission to read it. */
-function isNotSetUp(error: unknown): boolean {
+export function isNotSetUp(error: unknown): boolean {
   return error instanceof SchemaOutdatedException || isForbidden(error);
 }

@@ -1,15 +1,23 @@
 import {
+  type Finding,
+  type InboxRow,
   type InboxTable,
   inboxTableOf,
   InvalidQueueArgumentException,
   ServerRefused,
   settingOf,
+  type StoredFailedJob,
 } from '../../contract/index.js';
 import type { JobDefinition } from '../../jobs/index.js';
-import { DEFAULT_CONNECTION, type Feature, type QueueConnection } from '../../queue/index.js';
+import { DEFAULT_CONNECTION, type Feature, inParts, type QueueConnection } from '../../queue/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { outboxOf } from '../outbox/index.js';
 import { Converter, type ConvertingWorker } from './converter.js';
+import { isNotSetUp, visibleInboxOf } from './counts.js';
+import { type InboxJob, inboxJobOf } from './inbox-job.js';
+import { fitTogether } from './row-memory.js';
+
+const REMOVED_AT_ONCE = 500;
 
 /** Makes each worker of a connection convert the rows of its inbox, or of the inbox next to its outbox. */
 export class Inbox implements WorkerFeature {
@@ -32,9 +40,55 @@ export class Inbox implements WorkerFeature {
     if ((await table.listNew(names, 1)).rows.length > 0) return true;
     if ((await table.listDue({ names, queues: [], graceMs: 0, limit: 1 })).rows.length > 0) return true;
     const finding = await table.checkRowSecurity();
-    if (finding?.level === 'problem')
-      throw new ServerRefused(`The ${finding.message}. To fix it, ${finding.mend}.`);
+    if (finding?.level === 'problem') throw refusalOf(finding);
     return false;
+  }
+
+  /** Yields the committed rows, except those of another connection's classes. It locks nothing. */
+  async *rows(): AsyncIterable<readonly InboxJob[]> {
+    const found = visibleInboxOf(this.#connection);
+    if (found === null) return;
+    try {
+      await assertUnrestricted(found.table);
+      for await (const page of found.table.read())
+        for (const rows of fitTogether(page) ? [page] : page.map((row) => [row]))
+          yield rows.flatMap((row) => {
+            const definition = this.#definitionOf(row);
+            return definition !== null && this.#isElsewhere(definition) ? [] : inboxJobOf(row, definition);
+          });
+    } catch (error) {
+      if (found.option === 'on' || !isNotSetUp(error)) throw error;
+    }
+  }
+
+  /** Returns the ids of the rows that it deleted. It waits for a worker that is converting one, whose job is then committed. */
+  async removeRows(ids: readonly string[]): Promise<string[]> {
+    const table = visibleInboxOf(this.#connection)?.table;
+    if (table === undefined || ids.length === 0) return [];
+    await assertUnrestricted(table);
+    const removed: string[] = [];
+    for (const part of inParts(ids, { maxCount: REMOVED_AT_ONCE }))
+      removed.push(...(await table.remove(part)));
+    return removed;
+  }
+
+  /** Returns null unless the failed job is a row of the inbox. Its queue is that of the failed job. */
+  jobOfFailedRow(stored: StoredFailedJob): InboxJob | null {
+    const row = inboxTableOf(this.#connection.backend)?.rowOfFailedJob(stored);
+    return row ? inboxJobOf(row, this.#definitionOf(row)) : null;
+  }
+
+  #definitionOf({ columns }: InboxRow): JobDefinition | null {
+    return this.#connection.registry?.().find(columns.name) ?? null;
+  }
+
+  #isElsewhere(definition: JobDefinition): boolean {
+    try {
+      return this.#connectionOf(definition).name !== this.#connection.name;
+    } catch {
+      // The class's own connection does not see this inbox, so it would never find the row.
+      return false;
+    }
   }
 
   inWorker(worker: WorkerContext): Feature {
@@ -87,4 +141,14 @@ export class Inbox implements WorkerFeature {
         `${settingOf(backend, 'outbox', holder)}.`,
     );
   }
+}
+
+/** A row that a policy hides, or does not let this user lock, would look like one that is gone. */
+async function assertUnrestricted(table: InboxTable): Promise<void> {
+  const finding = await table.checkRowSecurity();
+  if (finding !== null && finding.level !== 'ok') throw refusalOf(finding);
+}
+
+function refusalOf({ message, mend }: Finding): Error {
+  return new ServerRefused(`The ${message}. To fix it, ${mend}.`);
 }

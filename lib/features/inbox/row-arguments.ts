@@ -20,17 +20,26 @@ const LONG_INTEGER = /(?<![\d."])\d{16,}(?![\d.eE])/;
 const JSON_START = /^\s*(?:\{\s*["}]|\[\s*(?:["{[\]\d-]|true|false|null))/;
 const JSON_END = /[}\]]$/;
 
+type Reviver = (key: string, value: unknown, context?: { readonly source?: string }) => unknown;
+
 /** The error of `JSON.parse()` is not passed on, because it quotes the text. */
-export function parseColumn(column: string, text: string): WireValue {
+export function parseColumn(column: string, text: string, reviver?: Reviver): WireValue {
   if (nestsDeeperThan(text, MAX_BODY_LEVELS))
     throw new InvalidQueueArgumentException(`${column} is nested too deeply. Pass ids instead of objects.`);
   try {
-    return JSON.parse(text.replace(/^\uFEFF/, '')) as WireValue;
+    return JSON.parse(text.replace(/^\uFEFF/, ''), reviver) as WireValue;
   } catch {
     throw new InvalidQueueArgumentException(
       `${column} is not valid JSON. Build it with a JSON function of your database or language.`,
     );
   }
+}
+
+/** An integer that a number would round becomes a string. */
+export function parseExactly(column: string, text: string): WireValue {
+  const exact: Reviver = (_, value, context) =>
+    Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source : value;
+  return parseColumn(column, text, LONG_INTEGER.test(text) ? exact : undefined);
 }
 
 /**

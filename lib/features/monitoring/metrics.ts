@@ -115,8 +115,25 @@ export interface HourRecord {
   readonly sampled?: number;
 }
 
+/** Tells workers which samples in their memory were erased. See erased-samples.ts. */
+export interface ErasureNote {
+  /** On the store's clock. */
+  readonly until: number;
+  /** The ids of the jobs whose samples stay. */
+  readonly keep: readonly string[];
+  /** It is absent for all queues. */
+  readonly queues?: readonly string[];
+}
+
+/** A record with error samples. */
+export interface Erasable {
+  readonly erased?: ErasureNote;
+  /** When a worker last wrote the record, if an erasure has written it since. It is 0 if none has. */
+  readonly writtenAt?: number;
+}
+
 /** The record of a queue's last minutes. */
-export interface RecentRecord {
+export interface RecentRecord extends Erasable {
   /** By the time at which each slice began. */
   readonly slices: Record<number, Bucket>;
   readonly merged: readonly (readonly [worker: string, serial: number, at: number])[];
@@ -249,7 +266,7 @@ export function mergedRecent(
   all: readonly Unmerged[],
   now: number,
 ): RecentRecord {
-  const { slices = {}, errors = [] } = stored ?? {};
+  const { slices = {}, errors = [], erased } = stored ?? {};
   const { tallies, marks } = missingTallies(
     stored?.merged,
     all,
@@ -260,6 +277,7 @@ export function mergedRecent(
     slices: Object.fromEntries(Object.entries(slices).filter(([at]) => Number(at) > now - RECENT_MS)),
     merged: marks.filter(([, , at]) => at > now - RECENT_MS),
     errors: latestErrors([...errors, ...all.flatMap((each) => each.errors)]),
+    ...(erased && erased.until > now - RECENT_MS && { erased }),
   };
 }
 

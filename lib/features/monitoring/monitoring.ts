@@ -10,6 +10,7 @@ import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import { type Activity, activityOf, type ActivityRecord, mergedActivity, periodsSince } from './activity.js';
 import { sumOfBreakdowns } from './breakdown.js';
+import { notedErasure, remainingMs } from './erased-samples.js';
 import { FleetClasses } from './fleet-classes.js';
 import {
   type ErrorSample,
@@ -22,6 +23,7 @@ import {
   metricsOf,
   MINUTE_MS,
   type QueueMetrics,
+  RECENT_MS,
   type RecentRecord,
   SLICE_MS,
   type Unmerged,
@@ -99,7 +101,7 @@ export class Monitoring implements WorkerFeature {
       kind,
       prefix: 'recent:',
       schema: v.object({ slices: v.object({}), merged: list, errors: list }),
-      storage,
+      storage: (value) => ({ expires: { inMs: Math.max(RECENT_MS, remainingMs(METRICS_KEPT_MS, value)) } }),
     });
     this.#activity = new Records(client, {
       kind,
@@ -264,6 +266,58 @@ export class Monitoring implements WorkerFeature {
     return errors.filter(({ at }) => at >= Date.now() - sinceSeconds * 1_000);
   }
 
+  /** Returns every stored sample of these queues, or of all. The workers are read first, so a merge cannot hide one. */
+  async samples(queues: readonly string[] | null): Promise<ErrorSample[]> {
+    const { reported, known } = await this.#placesOfSamples(queues);
+    const all = [...reported];
+    for (const part of inParts(known, { maxCount: READ_SIZE }))
+      for (const { value } of await Promise.all(part.map((queue) => this.#recent.read(queue))))
+        all.push(...(value?.errors ?? []));
+    return [...new Map(all.map((each) => [JSON.stringify(each), each])).values()];
+  }
+
+  /** Deletes the samples of these queues, or of all, except the stored ones of the jobs in `keep`. See erased-samples.ts. */
+  async eraseSamples(queues: readonly string[] | null, keep: readonly string[]): Promise<void> {
+    const { workers, reported, known } = await this.#placesOfSamples(queues);
+    const keptIds = new Set(keep);
+    const stays = ({ id, queue }: ErrorSample): boolean =>
+      keptIds.has(id) || queues?.includes(queue) === false;
+    const eraseInWorker = (id: string): Promise<unknown> =>
+      this.#workers.update(id, (stored, view) => {
+        if (!stored?.unmerged) return undefined;
+        const errors = stored.unmerged.errors.filter(stays);
+        return { ...stored, unmerged: { ...stored.unmerged, errors }, ...notedErasure(view, errors, queues) };
+      });
+    const toMerge = Map.groupBy(reported.filter(stays), ({ queue }) => queue);
+    const eraseInQueue = (queue: string): Promise<unknown> =>
+      this.#recent.update(queue, (stored, view) => {
+        const errors = stored?.errors.filter(stays) ?? [];
+        const note = notedErasure(view, [...errors, ...(toMerge.get(queue) ?? [])]);
+        return { slices: {}, merged: [], ...stored, errors, ...note };
+      });
+    for (const part of inParts(workers, { maxCount: READ_SIZE })) await Promise.all(part.map(eraseInWorker));
+    for (const part of inParts(known, { maxCount: READ_SIZE })) await Promise.all(part.map(eraseInQueue));
+    this.#shared = null;
+  }
+
+  /** The ids of all monitored workers, the samples in their records, and the queues that may have or get samples. */
+  async #placesOfSamples(queues: readonly string[] | null) {
+    if (!this.#connection.hasStateStore) return { workers: [], reported: [], known: [] };
+    const { workers, silent, unmerged } = await this.#readFleet();
+    const samples = unmerged.flatMap(({ errors }) => errors);
+    const known = new Set([
+      ...(await this.queues()),
+      ...[...workers, ...silent].flatMap((worker) => worker.queues.map(({ name }) => name)),
+      ...samples.map(({ queue }) => queue),
+    ]);
+    const wanted = queues === null ? known : known.intersection(new Set(queues));
+    return {
+      workers: unmerged.map(({ worker }) => worker),
+      reported: samples.filter(({ queue }) => wanted.has(queue)),
+      known: [...wanted],
+    };
+  }
+
   /** The history of several queues in 60 periods, without their breakdowns. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
     const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
@@ -312,7 +366,7 @@ export class Monitoring implements WorkerFeature {
       ),
     );
     await this.#recent.update(queue, (stored) =>
-      stored && keepsMarks(stored) ? { ...stored, slices: {}, errors: [] } : null,
+      stored && (keepsMarks(stored) || stored.erased) ? { ...stored, slices: {}, errors: [] } : null,
     );
     await this.#activity.update(queue, (stored) =>
       stored && keepsMarks(stored) ? { ...stored, periods: [], interrupted: [] } : null,

@@ -13,11 +13,13 @@ import {
   storable,
   type Verdict,
 } from '../../queue/index.js';
-import type { Records } from '../../state/index.js';
+import type { Records, RecordView } from '../../state/index.js';
 import { type ActivityRecord, mergedActivity } from './activity.js';
 import { encodeBreakdown, RowCounter } from './breakdown.js';
+import { writableSamples } from './erased-samples.js';
 import {
   emptyBucket,
+  type Erasable,
   type ErrorSample,
   hourOf,
   type HourRecord,
@@ -173,6 +175,11 @@ export class Recorder {
     this.#errors = latestErrors([...this.#errors, sample]);
   }
 
+  /** Call it with the worker's record, before each write. Null stands for one that has expired, perhaps with a note. */
+  dropErasedSamples(view: RecordView<Erasable> | null): void {
+    this.#errors = view === null ? [] : writableSamples(this.#errors, view);
+  }
+
   /** For the worker's record, from which readers have the counts long before the next merge. */
   report(): Unmerged {
     this.hasNews = false;
@@ -225,7 +232,9 @@ export class Recorder {
         ...hours.map((hour) =>
           records.hours.update(hourIdOf(queue, hour), (stored) => mergedHour(stored, hour, [own])),
         ),
-        records.recent.update(queue, (stored) => mergedRecent(stored, [own], Date.now())),
+        records.recent.update(queue, (stored, view) =>
+          mergedRecent(stored, [{ ...own, errors: writableSamples(own.errors, view) }], Date.now()),
+        ),
         own.tallies.some(({ breakdown }) => breakdown) &&
           records.activity.update(queue, (stored) => mergedActivity(stored, [own], Date.now())),
       ]);

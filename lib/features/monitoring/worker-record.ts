@@ -3,9 +3,16 @@ import * as v from 'valibot';
 import { waitedMs } from '../../contract/request-timing.js';
 import { VERSION } from '../../internal/version.generated.js';
 import { type HeldDelivery, PROGRESS_AT, storable } from '../../queue/index.js';
-import { ABSENT, type Records, type RecordType, type RecordView } from '../../state/index.js';
+import {
+  ABSENT,
+  type RecordChange,
+  type Records,
+  type RecordType,
+  type RecordView,
+} from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { HOUR_MS, type Unmerged } from './metrics.js';
+import { remainingMs } from './erased-samples.js';
+import { type Erasable, HOUR_MS, type Unmerged } from './metrics.js';
 import { type Recorder, shownGroup } from './recorder.js';
 
 export const WORKERS_GROUP = 'workers';
@@ -82,7 +89,7 @@ export interface WorkerInfo {
   readonly seenAt: Date;
 }
 
-export interface WorkerRecord extends Omit<WorkerInfo, 'id' | 'jobs' | 'startedAt' | 'seenAt'> {
+export interface WorkerRecord extends Erasable, Omit<WorkerInfo, 'id' | 'jobs' | 'startedAt' | 'seenAt'> {
   readonly startedAt: number;
   readonly jobs: readonly (Omit<RunningJobInfo, 'startedAt'> & { readonly startedAt: number })[];
   readonly longestLeaseMs?: number;
@@ -95,9 +102,14 @@ export function workerRecordType(kind: string): RecordType<WorkerRecord> {
     kind,
     prefix: 'worker:',
     schema: v.object({ name: v.string(), startedAt: v.number(), queues: list, jobs: list }),
-    storage: ({ startedAt, longestLeaseMs = 0 }) => ({
-      expires: { inMs: KEPT_MS + Math.min(Math.ceil(longestLeaseMs), HOUR_MS) },
-      listed: { group: WORKERS_GROUP, position: startedAt },
+    storage: (value) => ({
+      expires: {
+        inMs: Math.max(
+          1,
+          remainingMs(KEPT_MS + Math.min(Math.ceil(value.longestLeaseMs ?? 0), HOUR_MS), value),
+        ),
+      },
+      listed: { group: WORKERS_GROUP, position: value.startedAt },
     }),
   };
 }
@@ -108,17 +120,17 @@ export function workerInfoOf(
 ): WorkerInfo | null {
   if (value === null || record === null) return null;
   const intervalMs = value.running > 0 ? BUSY_INTERVAL_MS : IDLE_INTERVAL_MS;
-  const { unmerged: _, longestLeaseMs: __, ...shown } = value;
+  const { unmerged: _, longestLeaseMs: __, erased: ___, writtenAt = record.updatedAt, ...shown } = value;
   return {
     id,
     ...shown,
-    state: now - record.updatedAt > 2 * intervalMs + GRACE_MS ? 'silent' : value.state,
+    state: now - writtenAt > 2 * intervalMs + GRACE_MS ? 'silent' : value.state,
     // The record of a worker of an earlier release may lack `busySlots`.
     busySlots: value.busySlots ?? value.running,
     queues: value.queues.map((queue) => ({ ...queue, busySlots: queue.busySlots ?? queue.running })),
     jobs: value.jobs.map((job) => ({ ...job, startedAt: new Date(job.startedAt) })),
     startedAt: new Date(value.startedAt),
-    seenAt: new Date(record.updatedAt),
+    seenAt: new Date(writtenAt),
   };
 }
 
@@ -168,7 +180,11 @@ export class Heartbeat {
     const timer = setInterval(() => this.#measureDelay(), TICK_MS).unref();
     try {
       const ms = await waitedMs(async () => {
-        this.#view = await this.records.update(this.id, () => this.#record(delayMs), this.#view);
+        const change: RecordChange<WorkerRecord> = (stored, view) => {
+          this.recorder.dropErasedSamples(stored === null && this.#view !== ABSENT ? null : view);
+          return this.#record(delayMs);
+        };
+        this.#view = await this.records.update(this.id, change, this.#view);
       });
       this.#storeDelays = [...this.#storeDelays.slice(1), Math.round(ms)];
     } finally {

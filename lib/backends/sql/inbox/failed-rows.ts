@@ -10,9 +10,11 @@
 import {
   ENVELOPE_VERSION,
   type InboxColumns,
+  type InboxRow,
   type JobBody,
   QueueConfigurationException,
   type RowFailure,
+  type StoredFailedJob,
 } from '../../../contract/index.js';
 import { first, isTrue, type NamedStatements, run } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -27,6 +29,12 @@ const ARGUMENT = 'inbox row';
 export const LARGE_ROW_VERSION = -1;
 export const OVERSIZED_ROW_VERSION = 0;
 
+/** These end the message of a large row and of an oversized one. */
+export const NOT_SHOWN =
+  ' Its args are too large to be shown, but a retry keeps them. They are in the column body of the table of failed jobs.';
+export const NOT_RETRIABLE =
+  ' The row is too large for a retry to help. Its args are in the column body of the table of failed jobs.';
+
 export function bodyOfFailedRow(id: string, columns: InboxColumns, job: RowFailure['job']): string {
   const body: JobBody = {
     id: job.id,
@@ -39,6 +47,29 @@ export function bodyOfFailedRow(id: string, columns: InboxColumns, job: RowFailu
   };
   // `isFailedInboxRow` in parts.sql relies on this field coming first.
   return JSON.stringify({ inboxRow: id, ...body });
+}
+
+/** See `InboxTable.rowOfFailedJob()`. */
+export function rowOfFailedJob({ header, body, queue, failure, failedAt }: StoredFailedJob): InboxRow | null {
+  const times = { now: Date.now(), insertedAt: failedAt.getTime(), graceFrom: null };
+  if (header?.v === OVERSIZED_ROW_VERSION && failure.cause !== 'undecodable') {
+    const [, id = '', name = ''] =
+      /.*This was row (\S+) of the inbox, for (.*)\. The row/s.exec(failure.message) ?? [];
+    const lost = { args: null, runAt: null, priority: null, uniqueKey: null, onDuplicate: null };
+    // The metadata is lost too. An empty text is not JSON, so it does not pass for none.
+    return { id, bytes: Infinity, ...times, columns: { name, queue, ...lost, metadata: '' } };
+  }
+  if (typeof body !== 'string' || !body.startsWith('{"inboxRow"') || failure.cause === 'undecodable')
+    return null;
+  const { id, columns } = parseFailedRow(body);
+  const bytes = failure.message.endsWith(NOT_SHOWN) ? Infinity : Buffer.byteLength(columns.args ?? '');
+  return { id, bytes, ...times, columns: { ...columns, queue } };
+}
+
+function parseFailedRow(body: string): Pick<InboxRow, 'id' | 'columns'> {
+  const { inboxRow, args } = JSON.parse(body) as { inboxRow: string; args: { [ARGUMENT]: InboxColumns } };
+  // A row that version 0.5.0 has failed lacks `onDuplicate`.
+  return { id: inboxRow, columns: { ...args[ARGUMENT], onDuplicate: args[ARGUMENT].onDuplicate ?? null } };
 }
 
 export function isInboxRow(failed: SqlRow): boolean {
@@ -64,10 +95,8 @@ export async function returnToInbox(
   for (const row of failed) {
     const found = await first(session, sql.readFailedRow, { seq: Number(row['seq']) });
     if (found === null) continue;
-    const { args } = JSON.parse(String(found['body'])) as { args: { [ARGUMENT]: InboxColumns } };
-    // A row that version 0.5.0 has failed lacks `onDuplicate`.
-    const { onDuplicate = null, ...columns } = args[ARGUMENT];
-    await run(session, sql.insertRow, { ...columns, onDuplicate, seq: Number(row['seq']) });
+    const { columns } = parseFailedRow(String(found['body']));
+    await run(session, sql.insertRow, { ...columns, seq: Number(row['seq']) });
     copied.push(row);
   }
   return copied;

@@ -28,7 +28,14 @@ import { checkRowSecurity } from '../row-security.js';
 import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { inLockingTransaction, OwnTransaction } from '../transactions/own-transaction.js';
-import { bodyOfFailedRow, LARGE_ROW_VERSION, OVERSIZED_ROW_VERSION } from './failed-rows.js';
+import {
+  bodyOfFailedRow,
+  LARGE_ROW_VERSION,
+  NOT_RETRIABLE,
+  NOT_SHOWN,
+  OVERSIZED_ROW_VERSION,
+  rowOfFailedJob,
+} from './failed-rows.js';
 
 /** What the trigger of migration 4 notifies. No queue can have this name. */
 const NOTIFICATION = ':inbox';
@@ -40,13 +47,13 @@ const MAX_COLUMN_LENGTH = 65_536;
 const MAX_SHOWN_BYTES = 256 * 1_024;
 /** How much is kept of oversized arguments. A client that reads the column could not hold a much longer string. */
 const MAX_KEPT_LENGTH = 100_000_000;
-const NOT_SHOWN =
-  ' Its args are too large to be shown, but a retry keeps them. They are in the column body of the table of failed jobs.';
-const NOT_RETRIABLE =
-  ' The row is too large for a retry to help. Its args are in the column body of the table of failed jobs.';
+/** A page of `read()` has this many rows, with arguments up to this size. */
+const READ = { limit: 200, maxBytes: 32 * 1_024 };
+const ID_LIMIT = 2n ** 63n;
 
 export class SqlInbox implements InboxTable {
   readonly isEnabled: boolean;
+  readonly rowOfFailedJob = rowOfFailedJob;
   readonly #client: SqlClient;
   readonly #settings: SqlSettings;
   readonly #notifications: Notifications;
@@ -142,6 +149,40 @@ export class SqlInbox implements InboxTable {
     return this.#run(rowSecurityOf);
   }
 
+  async *read(): AsyncIterable<readonly InboxRow[]> {
+    for (let from = -ID_LIMIT; from < ID_LIMIT;) {
+      const rows = await this.#readFrom(String(from), READ);
+      const isLarge = ({ bytes }: InboxRow): boolean => bytes > READ.maxBytes && bytes <= MAX_BODY_BYTES;
+      yield rows.filter((row) => !isLarge(row));
+      for (const { id } of rows.filter(isLarge))
+        yield (await this.#readFrom(id, { limit: 1, maxBytes: MAX_BODY_BYTES })).filter(
+          (row) => row.id === id,
+        );
+      const last = rows[READ.limit - 1];
+      from = last === undefined ? ID_LIMIT : BigInt(last.id) + 1n;
+    }
+  }
+
+  async #readFrom(from: string, limits: typeof READ): Promise<InboxRow[]> {
+    const values = { from, ...limits, maxLength: MAX_COLUMN_LENGTH };
+    return (await this.#run((session, { inboxSql }) => all(session, inboxSql.readRows, values))).map(
+      inboxRowOf,
+    );
+  }
+
+  remove(ids: readonly string[]): Promise<string[]> {
+    const values = idList(ids.map((id) => ({ id })));
+    return this.#run((outside, dialect) =>
+      inLockingTransaction(outside, dialect, this.#settings.commandTimeoutMs, async (session) => {
+        const rows = (await all(session, dialect.inboxSql.waitForRows, values)).map(({ id }) => ({
+          id: String(id),
+        }));
+        await removeAll(session, dialect, rows, 'nothing was erased from it');
+        return rows.map(({ id }) => id);
+      }),
+    );
+  }
+
   async count(): Promise<InboxCounts[]> {
     const rows = await this.#run((session, { inboxSql }) => all(session, inboxSql.countInbox));
     return rows.map((row) => ({
@@ -167,7 +208,7 @@ export class SqlInbox implements InboxTable {
     }
     for (const { times, rows } of postponed.values())
       await run(session, dialect.inboxSql.postponeRows, { ...idList(rows), ...times });
-    await removeAll(session, dialect, removed);
+    await removeAll(session, dialect, removed, 'its job was not pushed');
     const pushed = outcomes.flatMap((each) => (each.action === 'push' ? each.row : []));
     await removeOvertaken(session, dialect, pushed);
   }
@@ -205,7 +246,12 @@ async function lockPrefix(
 }
 
 /** A policy, a rule or a trigger can skip a row without an error. If its job were committed, the row would give another. */
-async function removeAll(session: SqlSession, dialect: SqlDialect, rows: readonly InboxRow[]): Promise<void> {
+async function removeAll(
+  session: SqlSession,
+  dialect: SqlDialect,
+  rows: readonly Pick<ListedRow, 'id'>[],
+  consequence: string,
+): Promise<void> {
   if (rows.length === 0 || (await run(session, dialect.inboxSql.removeRows, idList(rows))) >= rows.length)
     return;
   const security = await rowSecurityOf(session, dialect);
@@ -213,7 +259,7 @@ async function removeAll(session: SqlSession, dialect: SqlDialect, rows: readonl
     security === null || security.level === 'ok'
       ? 'Look for a trigger or a rule on its table that skips deletions'
       : `The ${security.message}. To fix it, ${security.mend}`;
-  throw new Error(`The database did not delete a row of the inbox, so its job was not pushed. ${reason}.`);
+  throw new Error(`The database did not delete a row of the inbox, so ${consequence}. ${reason}.`);
 }
 
 /**

@@ -41,12 +41,8 @@ limit :limit;
 limit :limit;
 
 -- name: lockRows
--- Locks and returns rows, except those that another transaction has locked. Oversized texts are cut or left out.
-select
-  cast(id as char) as id, rtrim(name) as name, queue, priority, unix_timestamp(inserted_at) * 1000 as inserted_at, grace_from,
-  kinetis_now() as now, length(args) as bytes, if(length(args) <= :maxBytes, args, null) as args,
-  unix_timestamp(run_at) as run_at, left(unique_key, :maxLength) as unique_key, left(metadata, :maxLength) as metadata,
-  on_duplicate as policy
+-- Locks and returns rows, except those that another transaction has locked.
+select @include inboxColumns
 from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
 straight_join kinetis_queue_inbox inbox force index (primary) on id = given.wanted
 for update /*!80001 of inbox */ skip locked;

@@ -35,10 +35,7 @@ select id, octet_length(args) as bytes from (
 limit kinetis_limit();
 
 -- name: lockRows
--- Locks and returns rows, except those that another transaction has locked. Oversized texts are cut or left out.
-select
-  id, name, queue, priority, inserted_at, grace_from, kinetis_now() as now, octet_length(args) as bytes,
-  case when octet_length(args) <= :maxBytes then args end as args, extract(epoch from run_at) as run_at,
-  left(unique_key, :maxLength) as unique_key, left(metadata, :maxLength) as metadata, left(on_duplicate, :maxLength) as policy
+-- Locks and returns rows, except those that another transaction has locked.
+select @include inboxColumns
 from kinetis_queue_inbox where id = any ((select :ids::bigint[])::bigint[])
 for update skip locked;

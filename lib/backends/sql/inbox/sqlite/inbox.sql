@@ -27,14 +27,8 @@ select cast(id as text) as id, length(cast(args as blob)) as bytes from (
 limit kinetis_limit();
 
 -- name: lockRows
--- Returns rows. The transaction already has the only write lock. Oversized texts are cut or left out, and bytes are read as text.
-select
-  cast(id as text) as id, inserted_at, grace_from, kinetis_now() as now, length(cast(args as blob)) as bytes,
-  substr(cast(name as text), 1, :maxLength) as name, substr(cast(queue as text), 1, :maxLength) as queue,
-  iif(length(cast(args as blob)) <= :maxBytes, cast(args as text), null) as args, unixepoch(run_at, 'subsec') as run_at,
-  substr(cast(priority as text), 1, :maxLength) as priority,
-  substr(cast(unique_key as text), 1, :maxLength) as unique_key, substr(cast(metadata as text), 1, :maxLength) as metadata,
-  substr(cast(on_duplicate as text), 1, :maxLength) as policy
+-- Returns rows. The transaction already has the only write lock.
+select @include inboxColumns
 from (select value as wanted from json_each(:given)) as given
 cross join kinetis_queue_inbox as inbox indexed by kinetis_queue_inbox_id on inbox.id = given.wanted;
 
