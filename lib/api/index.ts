@@ -1,3 +1,4 @@
+export * from './erase/index.js';
 export * from './findings/index.js';
 export * from './inspect/index.js';
 export * from './queue.js';

@@ -51,12 +51,15 @@ import {
 import { oneOf, strictOptions } from '../internal/options.js';
 import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import { asFailedJobs } from './dead-letters.js';
+import { erase, type EraseResult } from './erase/index.js';
 import { checkedBacklogs, checkedExplanation, findingsOf, type HealthFinding } from './findings/index.js';
 import {
+  type BulkOptions,
   diagnose,
   type DiagnoseOptions,
   explain,
   type JobExplanation,
+  type JobFilter,
   type JobQuery,
   type JobSearchOptions,
   type JobSearchPage,
@@ -105,6 +108,14 @@ export class QueueAdmin {
   /** Returns a page of the jobs that match, in any state. It never matches the value of a sensitive argument. */
   search(options: JobSearchOptions = {}): Promise<JobSearchPage> {
     return search(this.#connection, options);
+  }
+
+  /**
+   * Deletes the jobs that match, in any state and with all their data. The filter needs one of `metadata`, `group`, `key`, `name` or
+   * `text`, and compares exact values. Call it again until `remaining` is empty. RabbitMQ and SQS cannot erase jobs.
+   */
+  erase(filter: JobFilter, options: BulkOptions = {}): Promise<EraseResult> {
+    return erase(this.#connection, filter, options);
   }
 
   /** Returns all that needs attention, as `doctor` and the dashboard list it. A check that fails becomes a finding too. */

@@ -38,7 +38,7 @@ export async function pushCopy(
     { job, definition, call: 'rerun()', options: { queue: record.queue, group, track } },
     connection,
   );
-  const oldKey = record.forCopy?.key ?? record.uniqueKey ?? null;
+  const oldKey = record.keyHash ?? record.uniqueKey ?? null;
   const uniqueKey = oldKey === null || (isChanged && changesKey(merged, oldKey)) ? checked.uniqueKey : oldKey;
   const isKeyInStateStore = uniqueKey !== null && keepsKeysInStateStore(connection.backend);
   const push: CheckedPush = { ...checked, stored, metadata, uniqueKey, isKeyInStateStore };

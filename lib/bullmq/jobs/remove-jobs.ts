@@ -15,6 +15,7 @@ import {
 } from '../../features/tracking/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import { EveryNth } from '../../internal/every-nth.js';
+import { hashUniqueKey } from '../../queue/index.js';
 import { newView } from '../../state/index.js';
 import type { FinishedStatus, JobState, QueueBinding } from '../connection/queue-binding.js';
 import { afterMember, leaveTrees, parentsOf } from '../flows/flow-members.js';
@@ -151,7 +152,9 @@ export async function deleteRecords(
     isDeleted = written === null;
     if (value !== null && value.state !== 'cancelled') return false;
     if (label.id !== undefined)
-      await binding.connection.feature(Keys).forgetLast(binding.queue, keyOf(label.id), nativeId);
+      await binding.connection
+        .feature(Keys)
+        .forgetLast(binding.queue, hashUniqueKey(keyOf(label.id)), nativeId);
   }
   await Promise.all([
     tree && afterMember(binding, entry, { count: 0 }),

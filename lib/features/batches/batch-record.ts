@@ -141,6 +141,13 @@ export function withPushed(batch: BatchRecord, names: readonly Callback[]): Batc
   return { ...batch, callbacks: { ...batch.callbacks, ...pushed } };
 }
 
+/** A callback that was pushed already stays so. */
+export function withoutCallbacks(batch: BatchRecord, names: readonly Callback[]): BatchRecord {
+  const callbacks = { ...batch.callbacks };
+  for (const name of names) if (callbacks[name] !== 'pushed') delete callbacks[name];
+  return { ...batch, callbacks };
+}
+
 export function deadlineOf({
   createdAt,
   sealed,

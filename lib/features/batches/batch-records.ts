@@ -1,7 +1,14 @@
 import * as v from 'valibot';
-import { nowOn, type StateWrite, type StoredResult } from '../../contract/index.js';
+import {
+  type JobBody,
+  nowOn,
+  type ScannedRecord,
+  type StateWrite,
+  type StoredResult,
+} from '../../contract/index.js';
 import type { Keyring } from '../../encryption/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
+import { eachPage } from '../../internal/each-page.js';
 import type { QueueConnection } from '../../queue/index.js';
 import {
   dueAtTime,
@@ -45,7 +52,7 @@ import {
 
 export const BATCH_PREFIX = timerPrefix('batch');
 /** Batch ids are unique everywhere, so connections that share a store share this kind. */
-const PART_KIND = 'batch-part';
+export const PART_KIND = 'batch-part';
 
 /** A batch that did not succeed can be retried, and keeps cancelled members from running, this long after its deadline. With the default deadline, it is kept this long after its end. */
 const KEPT_MS = 30 * 24 * 3_600_000;
@@ -67,6 +74,12 @@ export interface MemberReport {
 export interface MemberResult extends StoredResult {
   readonly name: string;
   readonly problem?: string | undefined;
+  /** Lets an erasure find the result of a job that has no status. A worker of version 0.6.0 leaves it out. */
+  readonly owner?: Pick<JobBody, 'id' | 'metadata' | 'group' | 'key'> & {
+    readonly name: string;
+    readonly queue: string;
+    readonly finishedAt: number;
+  };
 }
 
 /** Runs of neighbouring members that differ only in their ids and their names in a flow. */
@@ -285,6 +298,21 @@ export class BatchRecords extends Records<BatchRecord> {
     key: number | Callback,
   ): Promise<Parts[Name] | null> {
     return (await this.parts(id, part).read(String(key))).value;
+  }
+
+  /** Whether any part of a batch passes a test. */
+  async hasPart(
+    id: string,
+    test: (part: Pick<ScannedRecord, 'kind' | 'name' | 'value'>) => boolean,
+  ): Promise<boolean> {
+    for (const part of ['failure', 'held'] as const) {
+      const pages = eachPage((start) =>
+        this.client.store.list(PART_KIND, groupOf(id, part), { limit: PUSH_LIMIT, ...start }),
+      );
+      for await (const { records } of pages)
+        if (records.some((record) => test({ kind: PART_KIND, ...record }))) return true;
+    }
+    return false;
   }
 
   /** Returns a page of the failures, in the order of their members. */

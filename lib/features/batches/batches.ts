@@ -31,7 +31,7 @@ import {
   type FailedDelivery,
   failedDeliveryOf,
   type JobRecord,
-  Tracker,
+  type Tracker,
 } from '../tracking/index.js';
 import { BatchProgress } from './batch-progress.js';
 import { type BatchView, heldPlaceOf, placeOf } from './batch-record.js';
@@ -103,6 +103,7 @@ interface Line {
 export class Batches implements Feature, BatchHooks {
   readonly records: BatchRecords;
   readonly progress: BatchProgress;
+  readonly tracker: Tracker;
   /** The calls that store members in several requests. A close in between would leave some of them to run. */
   readonly calls = new InFlight();
   readonly #applying = new InFlight();
@@ -118,7 +119,7 @@ export class Batches implements Feature, BatchHooks {
     send: async (members) => {
       const byBatch = [...Map.groupBy(members, ({ id }) => id)];
       await Promise.all(
-        byBatch.map(([id, own]) => this.#applyFailures(id, new Set(own.map(({ index }) => index)))),
+        byBatch.map(([id, own]) => this.applyJournalsOf(id, new Set(own.map(({ index }) => index)))),
       );
       return members.map(() => undefined);
     },
@@ -131,6 +132,7 @@ export class Batches implements Feature, BatchHooks {
 
   constructor(connection: QueueConnection, tracker: Tracker, steps: () => BatchCancelListener) {
     this.#connection = connection;
+    this.tracker = tracker;
     this.records = new BatchRecords(connection, tracker, steps);
     this.progress = new BatchProgress(this.records, tracker);
     this.#collectors = new Collectors(this.records);
@@ -238,11 +240,11 @@ export class Batches implements Feature, BatchHooks {
     await deleteMemberCopies(this.records, job, { id, index }, isDeleted);
   }
 
-  /** Repairs the journals with a failure of these members now, because a later repair would store their copies again. */
-  async #applyFailures(id: string, indexes: ReadonlySet<number>): Promise<void> {
+  /** Repairs the journals with a failure or a result of these members now, because a later repair would store those again. */
+  async applyJournalsOf(id: string, indexes: ReadonlySet<number>): Promise<void> {
     await this.applied(id);
     await this.records.journals.forEach(`journals:${id}`, (journal, view) =>
-      view.value?.some(({ index, failure }) => failure && indexes.has(index))
+      view.value?.some(({ index, failure, result }) => (failure ?? result) && indexes.has(index))
         ? this.#repair(journal, view, true)
         : undefined,
     );
@@ -250,9 +252,7 @@ export class Batches implements Feature, BatchHooks {
 
   heldStatus(jobId: string, last: JobRecord | null): Promise<JobRecord | null> | undefined {
     const place = heldPlaceOf(jobId);
-    return place === null
-      ? undefined
-      : readHeldStatus(this.#connection.feature(Tracker), this.records, place, last);
+    return place === null ? undefined : readHeldStatus(this.tracker, this.records, place, last);
   }
 
   /** An operator can retry such a job while the state store is down. */
@@ -446,11 +446,24 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome, keyring
   const name = job.body.batch?.name;
   const { result, problem } = outcome;
   if (name === undefined) return { index, state };
-  if (problem !== undefined) return { index, state, result: { name, problem } };
+  const { id, queue, header, body } = job;
+  const key = header.uniqueKey ?? body.key;
+  const owner = {
+    id,
+    name: body.class,
+    queue,
+    metadata: body.metadata,
+    group: body.group,
+    key,
+    finishedAt: Date.now(),
+  };
+  if (problem !== undefined) return { index, state, result: { name, owner, problem } };
   try {
     const stored = storedResult(job.class, result, secrets, keyring);
-    return stored.result === undefined ? { index, state } : { index, state, result: { name, ...stored } };
+    return stored.result === undefined
+      ? { index, state }
+      : { index, state, result: { name, owner, ...stored } };
   } catch (error) {
-    return { index, state, result: { name, problem: errorText(error).message } };
+    return { index, state, result: { name, owner, problem: errorText(error).message } };
   }
 }

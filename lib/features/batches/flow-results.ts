@@ -35,6 +35,29 @@ export async function storeResults(
   );
 }
 
+export async function hasResult(records: BatchRecords, id: string, index: number): Promise<boolean> {
+  return index in ((await records.readPart(id, 'results', pageOf(index))) ?? {});
+}
+
+export async function deleteResults(
+  records: BatchRecords,
+  id: string,
+  batch: BatchRecord | undefined,
+  indexes: readonly number[],
+): Promise<void> {
+  const without = (page: Readonly<Record<number, MemberResult | null>> | null) => {
+    const kept = Object.entries(page ?? {}).filter(([index]) => !indexes.includes(Number(index)));
+    if (kept.length === Object.keys(page ?? {}).length) return undefined;
+    return kept.length === 0 ? null : Object.fromEntries(kept);
+  };
+  await Promise.all([
+    ...indexes.map((index) => records.parts(id, 'result').update(String(index), () => null)),
+    ...[...new Set(indexes.map(pageOf))].map((key) =>
+      records.parts(id, 'results', batch).update(String(key), without),
+    ),
+  ]);
+}
+
 /**
  * Returns the results of the given jobs by name, and adds their secrets to `receiver`. The property of a result that is unreadable
  * throws when it is read.

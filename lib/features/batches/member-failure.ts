@@ -68,6 +68,29 @@ export function withoutJob(job: JobBody, stored: MemberFailure | null): MemberFa
   return { ...stored, body, error: DELETED_ERROR };
 }
 
+/** Like `withoutJob()`, but it also loses what a filter compares. Its empty name shows that. */
+export function erasedFailure(jobId: string, stored: MemberFailure | null): MemberFailure | undefined {
+  if (stored?.body.id !== jobId || isErasedMember(stored)) return undefined;
+  const { id, pushedAt, batch, steps, track } = stored.body;
+  const body = {
+    id,
+    pushedAt,
+    batch,
+    steps,
+    track,
+    class: '',
+    args: {},
+    maxAttempts: null,
+    metadata: {},
+    chain: [],
+  };
+  return { ...stored, header: { ...stored.header, uniqueKey: null }, body, error: DELETED_ERROR };
+}
+
+export function isErasedMember({ body }: JobTemplate): boolean {
+  return body.class === '';
+}
+
 export function withRetry(job: JobBody, stored: MemberFailure | null): MemberFailure | undefined {
   const delivery = job.track ? undefined : stored?.failedDelivery;
   if (stored?.body.id !== job.id || delivery?.pushedAt !== job.pushedAt || delivery.isRetried)

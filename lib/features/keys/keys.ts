@@ -164,10 +164,8 @@ export class Keys implements WorkerFeature, KeyedWriter {
   }
 
   /** Call when the status of a key's last job was deleted. The key's record would stay for the whole retention. */
-  async forgetLast(queue: string, uniqueKey: string, id: string): Promise<void> {
-    await this.#parts.nextJobs.records.update(keyRecordId(queue, hashUniqueKey(uniqueKey)), (state) =>
-      lastForgotten(state, id),
-    );
+  async forgetLast(queue: string, hash: string, id: string): Promise<void> {
+    await this.#parts.nextJobs.records.update(keyRecordId(queue, hash), (state) => lastForgotten(state, id));
   }
 
   /** Call when the history of a queue was trimmed to `keep` jobs. */

@@ -63,6 +63,14 @@ export class ScheduleRuns {
     await this.#outcomes.update(name, () => null);
   }
 
+  async eraseError(name: string, jobId: string): Promise<void> {
+    await this.#outcomes.update(name, (stored) =>
+      stored?.some(({ id, error }) => id === jobId && error)
+        ? stored.map((each) => (each.id === jobId ? { ...each, error: null } : each))
+        : undefined,
+    );
+  }
+
   /** Newest first. */
   async list(name: string, schedule: ScheduleState): Promise<ScheduleRun[]> {
     const { firings = [], lastRunAt, pending } = schedule;

@@ -14,7 +14,7 @@
 import * as v from 'valibot';
 import { JobCancelledException, type StoredResult, UnknownJobException } from '../../contract/index.js';
 import type { RecordType } from '../../state/index.js';
-import { isDeletedError, type JobRecord, withLastError } from '../tracking/index.js';
+import { DELETED_ERROR, isDeletedError, type JobRecord, withLastError } from '../tracking/index.js';
 import { expiryAfter } from './journal.js';
 import { ENDED_MS } from './run-record.js';
 
@@ -160,6 +160,13 @@ export function retiredBeforeStart(stored: ChildOutcome | null, now: number): Ch
     mayReturn: true,
     finishedAt: now,
   };
+}
+
+/** The child is erased. The record keeps its stage, which a parent may still read. */
+export function erasedOutcome(stored: ChildOutcome | null): ChildOutcome | undefined {
+  if (stored === null) return undefined;
+  const error = stored.error && (stored.error.name === CANCELLED.name ? CANCELLED : DELETED_ERROR);
+  return { ...stored, error, result: undefined, exactResult: undefined };
 }
 
 export function forgotten(stored: ChildOutcome | null): ChildOutcome | null {

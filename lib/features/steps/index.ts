@@ -1,3 +1,4 @@
+export { eraseSteps } from './erasure.js';
 export { describeFailedParent, RetriedChildren, stillFailed } from './failed-parents.js';
 export * from './fixed-arguments.js';
 export { type Run, runGroupOf, STEPS_PREFIX } from './run-record.js';

@@ -285,7 +285,8 @@ export async function removeReserved(
   if (job === null) return false;
   if (job.body.track !== undefined) await cancelTracked(tracker, job.id);
   const { steps, parent, completed } = job.body;
-  const hasGainedSteps = (await tracker.records.read(job.id)).value?.stepsSeconds !== undefined;
+  const status = tracker.connection.hasStateStore ? (await tracker.records.read(job.id)).value : null;
+  const hasGainedSteps = status?.stepsSeconds !== undefined;
   if (steps || hasGainedSteps || parent || completed) return false;
   await recordRemoval(tracker, job);
   const [outcome] = await tracker.connection.backend.settle([{ operation: 'ack', receipt, followUps: [] }]);

@@ -171,7 +171,9 @@ export class Claim implements RecordWatcher<StatusView> {
 
   #fresh(): JobRecord {
     const { job, definition } = this.#delivery;
-    const record = withCopyFacts(waitingRecord(job.body, job.queue), job.body, job.header.uniqueKey);
+    const { uniqueKey: keyHash } = job.header;
+    const fresh = withCopyFacts(waitingRecord(job.body, job.queue), job.body);
+    const record = keyHash === null ? fresh : { ...fresh, keyHash };
     return withoutSecrets(record, definition, () => job.args);
   }
 

@@ -6,24 +6,15 @@ import type { JobRecord } from './job-record.js';
 export const TRACE_KEYS: readonly string[] = ['traceparent', 'tracestate', 'baggage', 'sentry-trace'];
 
 export interface CopyFacts extends Pick<StoredArguments, 'undefinedArgs'> {
-  /** The hash of the job's unique key. */
-  readonly key?: string | undefined;
   /** The job has metadata that its status lacks. */
   readonly lacksMetadata?: true | undefined;
 }
 
 /** Most jobs have no such facts. A job of the BullMQ classes is never copied. */
-export function withCopyFacts(
-  record: JobRecord,
-  body: JobBody | undefined,
-  uniqueKey?: string | null,
-): JobRecord {
+export function withCopyFacts(record: JobRecord, body: JobBody | undefined): JobRecord {
   if (!body?.track?.args || body.metadata['bullmq'] !== undefined) return record;
   const { undefinedArgs, metadata } = body;
-  const key = uniqueKey ?? record.forCopy?.key;
   const isLacking = (name: string) => !TRACE_KEYS.includes(name) && record.metadata?.[name] === undefined;
   const lacksMetadata = Object.keys(metadata).some(isLacking) || undefined;
-  return (undefinedArgs ?? key ?? lacksMetadata)
-    ? { ...record, forCopy: { undefinedArgs, key, lacksMetadata } }
-    : record;
+  return (undefinedArgs ?? lacksMetadata) ? { ...record, forCopy: { undefinedArgs, lacksMetadata } } : record;
 }

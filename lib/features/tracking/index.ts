@@ -30,6 +30,7 @@ export { hasDelayedMessage, type JobStart, type JobStartHistory, lastStartOf } f
 export {
   failedAgain,
   isActive,
+  isErased,
   isUndoing,
   neverStored,
   rejected,
@@ -42,6 +43,7 @@ export {
   succeededUnaware,
   undone,
   undoneWithoutWorker,
+  withTimeline,
 } from './job-status.js';
 export * from './message-kind.js';
 export type * from './neighbours.js';

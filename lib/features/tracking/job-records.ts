@@ -16,7 +16,16 @@ import {
   type TrackedJobState,
   UNSETTLED_KIND,
 } from './job-record.js';
-import { dequeued, neverStored, remembered, rescheduled, stageOfStatus, withoutData } from './job-status.js';
+import {
+  dequeued,
+  erased,
+  isErased,
+  neverStored,
+  remembered,
+  rescheduled,
+  stageOfStatus,
+  withoutData,
+} from './job-status.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -121,6 +130,14 @@ export class JobRecords extends Records<JobRecord> {
     const change = (record: JobRecord | null) =>
       isDeleted(record?.failedDelivery) ? withoutData(record) : undefined;
     await Promise.all([this.update(id, change), this.unsettled.update(id, change)]);
+  }
+
+  /** Leaves only a marker of a job's status. Returns false if the job can still run. */
+  async erase(id: string, queue: string, known: StatusView): Promise<boolean> {
+    const { value } = await this.update(id, (_, view) => erased(view, queue, Date.now()), known);
+    if (value === null || !isErased(value)) return false;
+    await this.unsettled.update(id, () => null);
+    return true;
   }
 
   /** Cancels the tracked jobs that follow a job in its chain, because they will never be stored. */

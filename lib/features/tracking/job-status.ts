@@ -27,6 +27,7 @@
 // | retryable                     | retried                         | waiting                                 |
 // | waiting                       | rejected, failedAgain           | retryable                               |
 // | shown as failed               | withoutData                     | the same stage                          |
+// | any that is not active        | erased                          | succeeded, dequeuing or cancelled       |
 // | waiting, forgetting           | forgetting, notForgotten        | forgetting, waiting                     |
 // | shown as unfinished or failed | cancelled, and its variants     | undoing if steps began, else dequeuing  |
 // | undoing                       | undone, undoneWithoutWorker     | dequeuing                               |
@@ -376,6 +377,7 @@ export function undoneWithoutWorker(view: StatusView, timeline: Timeline): Next 
 /** A cancelled job has left its queue, so its retention starts. */
 export function dequeued(record: JobRecord | null, view: StatusView, body?: JobBody): Next {
   if (record === null || stageOfStatus(record) !== 'dequeuing') return undefined;
+  if (isErased(record)) return { ...record, isQueued: undefined };
   return {
     ...withClaimLeft(withCopyFacts(record, body), view),
     isQueued: undefined,
@@ -524,6 +526,26 @@ export function withoutData(record: JobRecord | null): Next {
     runningSteps: undefined,
     timeline: record.timeline && [],
   };
+}
+
+export function withTimeline(record: JobRecord, timeline: Timeline): JobRecord {
+  return { ...record, timeline };
+}
+
+/**
+ * An erasure leaves a temporary status without a name, which no caller sees. It keeps a late message or a frozen worker from
+ * starting the job. Returns undefined while the job can still run.
+ */
+export function erased(view: StatusView, queue: string, now: number): Next {
+  const { value: record } = view;
+  if (isActive(view) || (record !== null && isErased(record))) return undefined;
+  const { state, finishedAt = now, isQueued } = record ?? {};
+  const end = { state: state === 'succeeded' ? state : 'cancelled', finishedAt, isQueued } as const;
+  return { ...end, name: '', queue, attempts: 0, pushedAt: finishedAt, isTemporary: true };
+}
+
+export function isErased({ name }: JobRecord): boolean {
+  return name === '';
 }
 
 /** Stands for a status that the history has dropped. */

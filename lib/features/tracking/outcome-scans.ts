@@ -11,15 +11,19 @@ import { statusTextOf } from './lazy-status.js';
 export async function outcomeScans(
   outcomes: OutcomeStore,
   groupOf: (queue: string) => string,
+  {
+    queues,
+    includesExpired,
+  }: { readonly queues?: readonly string[] | null; readonly includesExpired?: boolean } = {},
 ): Promise<RecordScan[]> {
-  const { records: oldest } = await outcomes.oldest();
-  return oldest.map(({ queue }) => async ({ limit, cursor }) => {
+  const names = queues ?? (await outcomes.oldest()).records.map(({ queue }) => queue);
+  return names.map((queue) => async ({ limit, cursor }) => {
     const place = cursor === undefined ? undefined : placeOfStateCursor(cursor);
     const after = place && { finishedAt: place[0], id: place[1] };
     const { now, records: page } = await outcomes.list(queue, { isNewestFirst: false, after, limit });
     const last = page[limit - 1];
     const records = page
-      .filter(({ expiresAt }) => expiresAt > now)
+      .filter(({ expiresAt }) => includesExpired || expiresAt > now)
       .map((outcome) => ({
         kind: STATUS_KIND,
         name: outcome.id,

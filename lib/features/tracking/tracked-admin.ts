@@ -8,6 +8,7 @@ import {
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { eachPage } from '../../internal/each-page.js';
+import type { WaitingJobs } from '../../queue/index.js';
 import { cancelUnclaimed, removeWithChain } from './cancellation.js';
 import { deleteFailedJob, deleteFailedJobs, type DeletionOptions } from './failed-deletion.js';
 import { type JobRecord, type StatusView, trackedJobOf, waitingRecord } from './job-record.js';
@@ -46,7 +47,7 @@ export type OnRetried = (body: JobBody) => void;
 // marked as waiting only after it is back in its queue. So a crash in between never leaves a record waiting for nothing.
 
 /** Removing a tracked job cancels it. */
-export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Removal {
+export function trackingRemovals(backend: WaitingJobs, tracker: Tracker): Removal {
   return {
     async removeJob(queue, id) {
       const stored = await backend.findJob(queue, id);
@@ -63,7 +64,7 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
   };
 }
 
-async function removeTracked(tracker: Tracker, backend: BrowsingBackend, job: QueuedJob): Promise<boolean> {
+async function removeTracked(tracker: Tracker, backend: WaitingJobs, job: QueuedJob): Promise<boolean> {
   const { id, queue, body } = job;
   const { value } = await cancelUnclaimed(tracker, id, async (view) => {
     const kept = view.value ?? (await tracker.records.unsettled.read(id)).value;

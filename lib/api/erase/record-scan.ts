@@ -1,0 +1,228 @@
+import { setImmediate } from 'node:timers/promises';
+import {
+  type BuiltInStateStore,
+  canBrowse,
+  outcomesOf,
+  type RecordScan as Scan,
+  type ScannedRecord,
+} from '../../contract/index.js';
+import { BATCH_PREFIX, Batches, dataInPart, type MemberFailure } from '../../features/batches/index.js';
+import { STEPS_PREFIX, STOPPED_PREFIX } from '../../features/steps/index.js';
+import {
+  isErased,
+  isFinished,
+  type JobRecord,
+  outcomeScans,
+  STATUS_KIND,
+  Tracker,
+  UNSETTLED_KIND,
+} from '../../features/tracking/index.js';
+import { deleteInBatches } from '../../internal/batcher.js';
+import { eachPage } from '../../internal/each-page.js';
+import { orUndefined } from '../../internal/or-undefined.js';
+import { inParts } from '../../queue/index.js';
+import { isTimerKind, type JobTemplate, TIMER_PREFIX } from '../../state/index.js';
+import { type BulkOptions, type JobSummary, pagesOf } from '../inspect/index.js';
+import { deleteSuccessor, sightingOfBullMq, SUCCESSOR_KIND } from './bullmq-records.js';
+import type { Place, Selection, Target } from './selection.js';
+import {
+  type Sighting,
+  sightingOfResult,
+  sightingOfStatus,
+  sightingOfTemplate,
+  templatesIn,
+} from './sightings.js';
+
+const DELETE_LIMIT = 1_000;
+const HISTORY_PAGE = 200;
+/** The times of the history are from the clocks of workers. */
+const CLOCK_MARGIN_MS = 2_000;
+
+type Seen = readonly [Sighting, Place];
+
+/** Reads the state store and the outcomes. An unfinished status is in no list, so it reads every record. */
+export class RecordScan {
+  /** How many successors of the BullMQ classes it has erased. */
+  successors = 0;
+  readonly #selection: Selection;
+  readonly #store: BuiltInStateStore;
+  readonly #options: BulkOptions;
+  /** The queues that have statuses. */
+  readonly #queues = new Set<string>();
+  /** Another connection keeps its records here too. */
+  #isShared = false;
+  #historyReadAt = 0;
+
+  constructor(selection: Selection, store: BuiltInStateStore, options: BulkOptions) {
+    this.#selection = selection;
+    this.#store = store;
+    this.#options = options;
+  }
+
+  async read(): Promise<void> {
+    const { connection, filter } = this.#selection;
+    this.#historyReadAt = Date.now();
+    for await (const records of this.#pages(await this.#store.scans())) {
+      await this.#selection.consider(records.flatMap((record) => this.#sightingsIn(record)));
+      for (const record of records) if (record.kind === SUCCESSOR_KIND) await this.#eraseSuccessor(record);
+    }
+    const outcomes = connection.isOwnStateStore && outcomesOf(connection.backend);
+    const scans = outcomes
+      ? await outcomeScans(outcomes, () => '', { queues: filter.queues, includesExpired: true })
+      : [];
+    for await (const records of this.#pages(scans))
+      await this.#selection.consider(
+        records.flatMap((record) => this.#inStatus(record, { type: 'outcome' })),
+      );
+    await this.#dropForeign();
+  }
+
+  /** Reads the jobs that have succeeded since the last read. A selected job may have pushed them before it was stopped. */
+  async readNewSuccesses(): Promise<void> {
+    const { connection, filter, targets } = this.#selection;
+    const { records } = connection.feature(Tracker);
+    const since = this.#historyReadAt - CLOCK_MARGIN_MS;
+    this.#historyReadAt = Date.now();
+    const outcomes = connection.isOwnStateStore && outcomesOf(connection.backend);
+    const others = [...targets.values(), ...(outcomes ? (await outcomes.oldest()).records : [])];
+    for (const queue of filter.queues ?? this.#queues.union(new Set(others.map((each) => each.queue)))) {
+      const group = records.groupOf(queue, 'succeeded');
+      for await (const { views } of eachPage(({ cursor }) => records.list(group, HISTORY_PAGE, cursor))) {
+        const place = { type: 'status', isOwn: true } as const;
+        await this.#selection.consider(
+          views.flatMap(({ id, value }): Seen[] => (value ? [[sightingOfStatus(id, value), place]] : [])),
+        );
+        if (views.some(({ value }) => (value?.finishedAt ?? Infinity) < since)) break;
+      }
+    }
+  }
+
+  /** Selects the children of these jobs. A parent that has ended may no longer know them, but their statuses name it. */
+  async readChildren(parents: ReadonlySet<string>): Promise<void> {
+    for await (const records of this.#pages(await this.#store.scans())) {
+      for (const record of records) {
+        if (!isStatus(record) || !record.value.includes('"parent":"')) continue;
+        const status = statusIn(record);
+        if (status?.parent === undefined || !parents.has(status.parent)) continue;
+        if (this.#selection.targets.get(record.name)?.links.parent === undefined)
+          this.#selection.add(record.name, status.queue, sightingOfStatus(record.name, status).links);
+      }
+    }
+  }
+
+  /** A scan leaves out the records that have expired, but they are stored until a worker deletes them. */
+  async removeExpired(): Promise<void> {
+    await deleteInBatches(DELETE_LIMIT, (limit) => this.#store.removeExpired(limit));
+  }
+
+  async *#pages(scans: readonly Scan[]): AsyncGenerator<readonly ScannedRecord[]> {
+    for (const scan of scans) {
+      const source = async (page: Parameters<Scan>[0]) => {
+        const { records, cursor } = await scan(page);
+        return { jobs: records.map((record) => ({ id: record.name, body: record.value, record })), cursor };
+      };
+      for await (const { jobs } of pagesOf(source)) {
+        // Memory and SQLite never wait, so a long scan would block the process.
+        await setImmediate();
+        this.#options.signal?.throwIfAborted();
+        yield jobs.map(({ record }) => record);
+      }
+    }
+  }
+
+  #sightingsIn(record: ScannedRecord): Seen[] {
+    const { timers, storedName } = this.#selection.connection;
+    const { kind, name, group } = record;
+    // The names of schedules have no prefix.
+    if (kind === timers.kind) return name.startsWith(TIMER_PREFIX) ? this.#inTimer(record) : [];
+    const isForeign = isStatus(record)
+      ? group !== null && !group.startsWith(`${storedName}:`)
+      : isTimerKind(kind) || (kind === 'stored-name' && name !== storedName);
+    this.#isShared ||= isForeign;
+    if (isForeign) return [];
+    if (isStatus(record)) return this.#inStatus(record);
+    const noted = kind === SUCCESSOR_KIND ? null : sightingOfBullMq(record);
+    return noted ? [[noted, { type: 'queue' }]] : this.#inBatchPart(record);
+  }
+
+  async #eraseSuccessor(record: ScannedRecord): Promise<void> {
+    const seen = sightingOfBullMq(record);
+    if (seen === null || !this.#selection.selects(seen)) return;
+    if (!this.#options.dryRun) await deleteSuccessor(this.#selection.connection, record.name);
+    this.successors += 1;
+  }
+
+  #inStatus(record: ScannedRecord, place?: Place): Seen[] {
+    const status = statusIn(record);
+    if (status === null) return this.#unreadable(record);
+    const { storedName } = this.#selection.connection;
+    if (isErased(status) || (status.connection ?? storedName) !== storedName) return [];
+    this.#queues.add(status.queue);
+    const isOwn = isFinished(status.state) || status.connection !== undefined;
+    return [[sightingOfStatus(record.name, status), place ?? { type: 'status', isOwn }]];
+  }
+
+  #inTimer(record: ScannedRecord): Seen[] {
+    const { name } = record;
+    if (!record.value.includes('"header":')) return [];
+    const value: unknown = orUndefined(() => JSON.parse(record.value));
+    if (value === undefined) return this.#unreadable(record);
+    const { state } = value as { readonly state?: string };
+    const isRun = name.startsWith(STEPS_PREFIX);
+    const fields = isRun && state === 'parked' ? { parkedFor: '' } : {};
+    // These two have their own ways to end.
+    const isFinal = name.startsWith(STOPPED_PREFIX) || name.startsWith(BATCH_PREFIX);
+    const place: Place = isFinal
+      ? { type: 'batch', isOwn: true }
+      : { type: 'timer', name, isQueued: isRun && state === 'queued' };
+    return templatesIn(value).map((template) => [
+      sightingOfTemplate(template, { ...fields, ...failureIn(template) }),
+      place,
+    ]);
+  }
+
+  #inBatchPart(record: ScannedRecord): Seen[] {
+    const data = dataInPart(record);
+    if (data === 'unreadable') return this.#unreadable(record);
+    if (data === null) return [];
+    const sightings = [
+      ...data.copies.map((copy) => sightingOfTemplate(copy, failureIn(copy))),
+      ...data.results.flatMap(([index, result]) => sightingOfResult(data.batch, index, result) ?? []),
+    ];
+    return sightings.map((seen) => [seen, { type: 'batch', isOwn: false }]);
+  }
+
+  #unreadable({ name, value }: ScannedRecord): [] {
+    this.#selection.noteUnreadable(name, value);
+    return [];
+  }
+
+  /** Neither an unfinished status nor a part of a batch names its connection. Only the job's other places can tell. */
+  async #dropForeign(): Promise<void> {
+    const { targets, connection } = this.#selection;
+    const { backend } = connection;
+    const dropUnlessOwn = async ({ id, queue, links: { batch } }: Target): Promise<void> => {
+      const found = batch
+        ? (await connection.feature(Batches).records.find(batch.id)).value
+        : canBrowse(backend) && (await backend.findJob(queue, id));
+      if (!found) targets.delete(id);
+    };
+    const unsure = this.#isShared ? [...targets.values()].filter(({ isOwn }) => !isOwn) : [];
+    for (const part of inParts(unsure, { maxCount: DELETE_LIMIT }))
+      await Promise.all(part.map(dropUnlessOwn));
+  }
+}
+
+function isStatus({ kind }: ScannedRecord): boolean {
+  return kind === STATUS_KIND || kind === UNSETTLED_KIND;
+}
+
+function statusIn({ value }: ScannedRecord): JobRecord | null {
+  const status = orUndefined(() => JSON.parse(value) as JobRecord | null);
+  return typeof status?.state === 'string' ? status : null;
+}
+
+function failureIn(template: JobTemplate): Partial<JobSummary> {
+  const { error, failedAt } = template as Partial<MemberFailure>;
+  return error ? { state: 'failed', error, finishedAt: new Date(failedAt ?? 0) } : {};
+}

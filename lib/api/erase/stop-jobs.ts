@@ -1,0 +1,150 @@
+// The first half of an erasure: no selected job may start, and none may stay in a queue. Their data is not touched yet.
+import { type BrowsingBackend, isBuiltIn, type JobBody, type StoredJob } from '../../contract/index.js';
+import { Batches, dropUnpushed } from '../../features/batches/index.js';
+import {
+  cancelTracked,
+  isFinished,
+  removeReserved,
+  stageOfStatus,
+  Tracker,
+  trackingRemovals,
+} from '../../features/tracking/index.js';
+import { inParts, jobIn, type QueueConnection, secondsUntil, type WaitingJobs } from '../../queue/index.js';
+import type { Selection, Target } from './selection.js';
+
+/** Concurrent calls share their requests. */
+export const AT_ONCE = 200;
+
+/** Afterwards, a target has a `message` or `carriers` only if those could not be removed. */
+export async function stopJobs(
+  selection: Selection,
+  targets: readonly Target[],
+  signal?: AbortSignal,
+): Promise<void> {
+  const { connection } = selection;
+  const isSelected = (id: string): boolean => selection.targets.has(id);
+  // The end of a member would release these jobs.
+  for (const [batch, members] of byBatch(targets)) {
+    const indexes = members.flatMap(({ links }) => links.batch?.index ?? []);
+    await dropUnpushed(connection.feature(Batches), batch, indexes, isSelected);
+  }
+  await removeUntracked(connection, targets);
+  // The removal of a chain cancels its later jobs, which would otherwise be searched for in their queues.
+  const { first = [], later = [] } = Object.groupBy(targets, ({ carriers }) =>
+    carriers ? 'later' : 'first',
+  );
+  for (const part of inParts(first, { maxCount: AT_ONCE })) {
+    if (signal?.aborted) return;
+    await Promise.all(part.map((target) => stop(connection, target)));
+  }
+  for (const part of inParts(later, { maxCount: AT_ONCE })) {
+    if (signal?.aborted) return;
+    await Promise.all(part.map((target) => cutOut(selection, target).then(() => stop(connection, target))));
+  }
+}
+
+export function byBatch(targets: Iterable<Target>): Map<string, Target[]> {
+  const members = [...targets].filter(({ links }) => links.batch !== undefined);
+  return Map.groupBy(members, ({ links }) => links.batch?.id as string);
+}
+
+/** On Redis, each of them would otherwise take a search of its queue. */
+async function removeUntracked({ backend }: QueueConnection, targets: readonly Target[]): Promise<void> {
+  const waiting = targets.filter(({ message, links }) => message === 'waiting' && !links.isTracked);
+  for (const [queue, jobs] of Map.groupBy(waiting, (target) => target.queue)) {
+    const ids = jobs.map(({ id }) => id);
+    const removed = new Set(isBuiltIn(backend) ? await backend.removeJobs(queue, ids) : []);
+    for (const target of jobs) if (removed.has(target.id)) target.message = undefined;
+  }
+}
+
+async function stop(connection: QueueConnection, target: Target): Promise<void> {
+  const mayBeQueued = target.links.isTracked
+    ? await cancel(connection, target)
+    : target.message !== undefined;
+  if (!mayBeQueued) return void (target.message = undefined);
+  // It may have failed since it was seen.
+  target.failedIn ??= { queue: target.queue };
+  const isSeen = target.message !== undefined;
+  target.message = undefined;
+  for (const place of connection.waitingPlaces) {
+    const stored = await place.findJob(target.queue, target.id, isSeen ? 'all' : 'newest');
+    if (stored && !(await remove(connection, place, stored, target)))
+      target.message = stored.state === 'reserved' ? 'reserved' : 'waiting';
+  }
+}
+
+/** Returns whether the job's message may be left. */
+async function cancel(connection: QueueConnection, { id, message, timers = [] }: Target): Promise<boolean> {
+  const tracker = connection.feature(Tracker);
+  const { value: before } = await tracker.records.find(id);
+  const isUnfinished = before !== null && !isFinished(before.state);
+  if (isUnfinished) await cancelTracked(tracker, id);
+  await Promise.all(timers.map((name) => fireTimer(connection, name)));
+  const { value: status } =
+    isUnfinished || timers.length > 0 ? await tracker.records.find(id) : { value: before };
+  if (isUnfinished) return stageOfStatus(status) !== 'cancelled';
+  return message !== undefined || timers.length > 0 || status?.isQueued === true;
+}
+
+/** Does now what a worker would do with a record that still has a cancelled job. Any process may do that at any time. */
+async function fireTimer(connection: QueueConnection, name: string): Promise<void> {
+  const { timers } = connection;
+  await timers.fire(name, await connection.state('erase()').read(timers.kind, name), () => undefined);
+}
+
+async function remove(
+  connection: QueueConnection,
+  place: WaitingJobs,
+  { id, state, header }: StoredJob,
+  { queue, links }: Target,
+): Promise<boolean> {
+  if (state === 'reserved') return false;
+  const tracker = connection.feature(Tracker);
+  // The job of a crashed worker counts as ready, but only an ack can remove it.
+  const expired = header?.serial
+    ? await (place as Partial<BrowsingBackend>).findReservation?.(queue, id)
+    : null;
+  if (expired) return expired.job.state !== 'reserved' && removeReserved(tracker, expired);
+  if (!(await (connection.hasStateStore ? trackingRemovals(place, tracker) : place).removeJob(queue, id)))
+    return false;
+  // A worker that has just reserved a cancelled job drops it.
+  return !links.isTracked || !(await tracker.records.find(id)).value?.isQueued;
+}
+
+/** Ends a chain before this job, if an earlier job that is not selected waits in its queue. */
+async function cutOut({ connection, targets }: Selection, target: Target): Promise<void> {
+  const left: Target['carriers'] = [];
+  for (const carrier of target.carriers ?? []) {
+    const { id, queue } = carrier;
+    if (targets.has(id) || queue === undefined || !(await cutChain(connection, { id, queue }, targets)))
+      left.push(carrier);
+  }
+  target.carriers = left;
+}
+
+/** Returns false if the job is no longer waiting. Every call cuts at the same place, so several may run at once. */
+async function cutChain(
+  connection: QueueConnection,
+  { id, queue }: Pick<StoredJob, 'id' | 'queue'>,
+  targets: Selection['targets'],
+): Promise<boolean> {
+  for (const place of connection.waitingPlaces) {
+    const stored = await place.findJob(queue, id);
+    const job = stored && jobIn(stored);
+    // A job with steps has a second copy of its chain in the state store.
+    if (!stored || !job || stored.state === 'reserved' || job.body.steps) continue;
+    const body = JSON.parse(Buffer.from(stored.body).toString()) as JobBody;
+    const end = body.chain.findIndex((link) => targets.has(link.id));
+    if (end < 0) return true;
+    const delaySeconds = stored.dueAt ? secondsUntil(stored.dueAt) : 0;
+    const shortened = JSON.stringify({ ...body, chain: body.chain.slice(0, end) });
+    if (!(await place.rescheduleJob?.(queue, id, { delaySeconds, body: shortened }))) return false;
+    if (connection.hasStateStore)
+      await connection
+        .feature(Tracker)
+        .records.cancelLaterLinks({ ...job.body, chain: job.body.chain.slice(end) });
+    return true;
+  }
+  return false;
+}
