@@ -10,8 +10,10 @@ import {
   type Settlement,
   type StoreOutcome,
 } from '../contract/index.js';
-import { batchFiller, type BatchLimits } from '../internal/batcher.js';
+import { inParts } from '../internal/batcher.js';
 import { sleep } from '../internal/time.js';
+
+export { inParts };
 
 /** The most characters of bodies that one request stores, unless a single job has more. */
 export const MAX_REQUEST_LENGTH = 4 * 1_024 * 1_024;
@@ -22,20 +24,6 @@ const SETTLE_RETRY_MS = 250;
 /** Splits jobs into groups that each fit into one request. */
 export function splitBySize<Job extends NewJob>(jobs: Iterable<Job>): Job[][] {
   return inParts(jobs, { maxSize: MAX_REQUEST_LENGTH, sizeOf: ({ body }) => body.length });
-}
-
-export function inParts<Item>(items: Iterable<Item>, limits: BatchLimits<Item>): Item[][] {
-  const parts: Item[][] = [];
-  let fits: ((item: Item) => boolean) | undefined;
-  for (const item of items) {
-    if (fits?.(item) !== true) {
-      fits = batchFiller(limits);
-      fits(item);
-      parts.push([]);
-    }
-    parts.at(-1)?.push(item);
-  }
-  return parts;
 }
 
 /**

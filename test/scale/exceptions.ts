@@ -78,6 +78,13 @@ export const NOT_RUN: Record<string, string[]> = {
     'lua/browse',
     'lua/countLowPriority',
   ],
+  'It reads whole queues in pages of a fixed size, or removes what was found in them.': [
+    'scanRange',
+    'scanJobs',
+    'scanGivenJobs',
+    'lua/scanJobs',
+    'lua/beginRemoval',
+  ],
   'It applies changed limits or a repair to a whole queue, once.': [
     'groups/announceAll',
     'groups/applyRate',

@@ -39,7 +39,9 @@ const MOST_SCANS_FOR_KEY = 5;
 type Pages = (Buffer | null)[][];
 
 /** The result of scripts/find-job.lua. */
-type Found = number | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer, token?: Buffer];
+export type Found =
+  | number
+  | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer, token?: Buffer];
 
 /**
  * The cursor is an offset, so a job that moves between two pages may be listed twice or missed. Among ready jobs, it has a
@@ -239,7 +241,7 @@ export function jobOf(queue: string, found: Found): StoredJob | null {
   return storedJobOf(queue, String(state) as JobState, member, dueAt, largeBody);
 }
 
-function storedJobOf(
+export function storedJobOf(
   queue: string,
   state: JobState,
   member: Buffer,

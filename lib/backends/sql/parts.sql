@@ -202,6 +202,15 @@ end
 -- The columns with which a lookup or a list of jobs begins.
 id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key
 
+-- name: bodyBytes
+-- The size of a job's stored body.
+/*if sqlite: length(cast(jobs.body as blob)) */ /*if postgresql mysql: octet_length(jobs.body) */
+
+-- name: scannedColumns
+-- The columns of `findJobs`, and the size of the body. A body of more than `inlineBytes` is null.
+@include listedColumns, seq, due_at, state, token, kinetis_now() as now, @include bodyBytes as bytes,
+case when @include bodyBytes <= :inlineBytes then jobs.body end as body
+
 -- name: failedColumns
 -- The columns with which a failed job is read.
 seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, cause, error, message,

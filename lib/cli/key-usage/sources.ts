@@ -75,8 +75,7 @@ async function recordSources(connection: QueueConnection): Promise<(TextSource |
   const holder = stateBackend ?? (mayMissStore(connection) ? backend : null);
   if (holder === null || !hasStateStore(holder)) return [];
   const store = holder.stateStore();
-  if (!isBuiltInStore(store) || !store.scans)
-    return [{ label, reason: 'a custom store cannot list all its records' }];
+  if (!isBuiltInStore(store)) return [{ label, reason: 'a custom store cannot list all its records' }];
   const scans = await store.scans();
   const outcomes = outcomesOf(holder);
   // Outcomes belong to the connection that has their queues.

@@ -1,13 +1,16 @@
 -- Examines one batch of the jobs in one key, and removes those that match a filter.
 -- KEYS: pending, delayed, running, prioritized, unique, bodies, group-ready, group-delayed, group-running, group-permits, group-turns, group-sizes
--- ARGV: name of the key, four values that may be empty (state, time in the format of `pushedAt`, group, 'spare'), then any cursor.
--- Result: the number removed, the ids of the spared jobs, then the values of the next cursor unless the key is finished.
+-- ARGV: name of the key, five values that may be empty (state, time in the format of `pushedAt`, group, 'spare', and the token
+-- of begin-removal.lua with a space and the number of its jobs that are left), then any cursor.
+-- Result: the number removed, their ids if there is a token, the ids of the spared jobs, then the values of the next cursor
+-- unless the key is finished.
 -- @types-first
--- @include locators-key, now, member, ready, groups, notes, locate, locators, when-full
+-- @include locators-key, now, member, ready, groups, notes, locate, locators, job-body, when-full
 run_when_full()
-local BATCH, MOST_BYTES = 1000, 8000000
 local name, state, group = ARGV[1], ARGV[2], ARGV[4]
-local removed, bytes, spared = 0, 0, {}
+local token, flags_left = string.match(ARGV[6], '^(%S+) (%d+)$')
+local BATCH = token and 400 or 1000
+local removed, removed_ids, spared = 0, {}, {}
 
 -- Returns the digits up to the second as one number, and the milliseconds.
 local function parse_time(text)
@@ -24,21 +27,20 @@ local function pushed_at(body)
   return is_json and type(fields) == 'table' and fields.pushedAt
 end
 
-local function body_of(job)
-  local body = job[13] ~= '' and redis.call('HGET', BODIES, job[13]) or job.body
-  bytes = bytes + #body
-  return body
-end
-
--- The test of `mayHaveRecords()`. A spared job gets a locator, because the caller is about to remove it by its id.
+-- A spared job gets a locator, because the caller is about to remove it by its id.
 local function spare(job)
-  local body = ARGV[5] ~= '' and job and job[1] == '2' and body_of(job)
-  if not (body and (string.find(body, '"track"', 1, true) or string.find(body, '"batch"', 1, true))) then return false end
+  if not (ARGV[5] ~= '' and job and may_have_records(job)) then return false end
   spared[#spared + 1] = job[10]
   return true
 end
 
+local function count_removed(job)
+  removed = removed + 1
+  if token then removed_ids[removed] = job[10] end
+end
+
 local function matches(job)
+  if token then return job and redis.call('HGET', LOCATORS, '?' .. job[10]) == token end
   if not before_seconds then return true end
   if not job then return false end
   local seconds, millis = parse_time(pushed_at(body_of(job)))
@@ -59,7 +61,7 @@ local function clear_sorted(key)
   local is_grouped, due = string.find(name, '^group'), string.find(name, 'delayed') and redis.call('ZCOUNT', key, '-inf', ms(now))
   local from, to = 0, math.huge
   if group ~= '' then from, to = range_of_group(key) end
-  local first = math.max(from, ARGV[6] and index_in(key, ARGV[6], ARGV[7]) or 0, state == 'delayed' and due or 0)
+  local first = math.max(from, ARGV[7] and index_in(key, ARGV[7], ARGV[8]) or 0, state == 'delayed' and due or 0)
   local last = math.min(to, first + BATCH, state == 'ready' and due and due - 1 or math.huge)
   for i, value in ipairs(last < first and {} or redis.call('ZRANGE', key, first, last)) do
     if i > BATCH or bytes > MOST_BYTES then return redis.call('ZSCORE', key, value), value end
@@ -71,31 +73,48 @@ local function clear_sorted(key)
     elseif is_match then
       redis.call('ZREM', key, value)
       if is_grouped then discard_entry(value) elseif job then free(job) end
-      removed = removed + 1
+      count_removed(job)
     end
   end
 end
 
+-- Whether to take a flagged job out of the list where it is. LREM passes a job in a small part of the time that moving it takes.
+local function is_cheaper_alone(job, newer, older)
+  return token and flags_left * math.min(newer, older) <= 20 * older and not may_have_records(job)
+end
+
 -- Removing from the middle of a list takes as long as the list is. So this only looks for the last match in delivery
--- order, and `trim_list` then works towards it from the front.
-local function search_list(offset)
-  local members = redis.call('LRANGE', PENDING, offset, offset + BATCH - 1)
-  for i, member in ipairs(members) do
-    if bytes > MOST_BYTES then return 'search', offset + i - 1 end
-    if matches(read(member)) then return 'trim', PENDING_SIZE - offset - i + 1, '0' end
+-- order, and `trim_list` then works towards it from the front. The cursor is that of `pending` in scan-jobs.lua.
+local function search_list(unread)
+  unread = math.min(unread, PENDING_SIZE)
+  if unread == 0 then return end
+  for _, member in ipairs(redis.call('LRANGE', PENDING, -unread, math.min(BATCH - unread - 1, -1))) do
+    if bytes > MOST_BYTES then break end
+    local job, newer = read(member), PENDING_SIZE - unread
+    unread = unread - 1
+    if matches(job) then
+      if not is_cheaper_alone(job, newer, unread) then return 'trim', unread + 1 end
+      redis.call('LREM', PENDING, newer < unread and 1 or -1, member)
+      free(job)
+      count_removed(job)
+      break
+    end
   end
-  if #members == BATCH then return 'search', offset + BATCH end
+  if unread > 0 then return 'search', unread end
 end
 
 -- The jobs that stay move to `prioritized` in their order, where they wait as keyed jobs do; see parts/ready.lua.
-local function trim_list(left, score)
+-- The jobs of one push share a time. So `locators` keeps the last score, or a later clear would mix its jobs with these.
+local function trim_list(left)
+  local score = tonumber(redis.pcall('HGET', LOCATORS, '#moved')) or 0
   local members, taken, matched = redis.call('LRANGE', PENDING, -math.min(left, BATCH), -1), 0, {}
   while taken < #members and bytes <= MOST_BYTES do
     local member = members[#members - taken]
     local job = read(member)
     local is_match = matches(job)
     if is_match and not spare(job) then
-      matched[#matched + 1], removed = job, removed + 1
+      matched[#matched + 1] = job
+      count_removed(job)
     else
       score = math.max(score + 0.0005, math.min(now, ready_since(member)))
       redis.call('ZADD', PRIORITIZED, string.format('%.17g', score), member)
@@ -103,17 +122,18 @@ local function trim_list(left, score)
     end
     taken = taken + 1
   end
+  if score > 0 then redis.pcall('HSET', LOCATORS, '#moved', string.format('%.17g', score)) end
   redis.call('LTRIM', PENDING, 0, -taken - 1)
   for _, job in ipairs(matched) do free(job) end
-  if taken > 0 and taken < left then return 'trim', left - taken, string.format('%.17g', score) end
+  if taken > 0 and taken < left then return 'trim', left - taken end
 end
 
 local function clear_batch()
   if name ~= 'pending' then return clear_sorted(KEY[name]) end
-  if ARGV[6] == 'trim' then return trim_list(tonumber(ARGV[7]), tonumber(ARGV[8])) end
-  return search_list(tonumber(ARGV[7]) or 0)
+  if ARGV[7] == 'trim' then return trim_list(tonumber(ARGV[8])) end
+  return search_list(tonumber(ARGV[8]) or math.huge)
 end
 
 local cursor = { clear_batch() }
 remove_stale_locators()
-return { removed, spared, unpack(cursor) }
+return { removed, removed_ids, spared, unpack(cursor) }

@@ -294,6 +294,31 @@ where seq > :after
 order by seq
 limit kinetis_limit();
 
+-- name: scanRange
+-- Returns the positions of the last rows of all queues before a position.
+-- known_seq: the last of them that is at most `knownSeq` and was stored before `knownAt`. See `preventCompletion` for negative times.
+select
+  count(*) as jobs, min(seq) as first_seq, max(seq) as last_seq, kinetis_now() as now,
+  max(case when seq <= :knownSeq and stored_at between 0 and :knownAt then seq end) as known_seq
+from (
+  select seq, stored_at from kinetis_queue_jobs /*if mysql: force index (primary) */
+  where seq < :before
+  order by seq desc
+  limit kinetis_limit()
+) as page;
+
+-- name: scanJobs
+-- Returns the jobs of the given queues in a range of positions. isAll: 1 for all queues.
+select @include scannedColumns
+from kinetis_queue_jobs jobs /*if mysql: force index (primary) */
+where seq between :first and :last and (:isAll = 1 or kinetis_is_given(queue)) is true;
+
+-- name: scanGivenJobs
+-- Like `findJobs`, without the large bodies.
+select @include scannedColumns
+from kinetis_queue_jobs jobs /*if sqlite: indexed by kinetis_queue_jobs_id */ /*if mysql: force index (kinetis_queue_jobs_id) */
+where kinetis_is_given(id) and (queue = :queue) is true;
+
 -- name: bodies
 -- Returns the bodies of jobs.
 select seq, id, v, jobs.body from kinetis_queue_jobs jobs /*if mysql: force index (primary) */ where kinetis_seq_is_given();
