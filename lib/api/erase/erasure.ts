@@ -119,15 +119,13 @@ class Erasure {
       await this.#marks?.add(changed);
       await stopJobs(this.#selection, changed, signal);
       const size = this.#selection.targets.size;
+      const unremovable = new Set(changed.filter(({ message }) => message === 'waiting'));
       await this.#messages.read().catch(ignoreAbort(signal));
       if (mayPush) await this.#records?.readNewSuccesses();
       while (await this.#selectChildren().catch(ignoreAbort(signal)));
       changed = this.#selection.takeChanged();
-      if (
-        this.#selection.targets.size === size &&
-        !changed.some(({ message }) => message && message !== 'reserved')
-      )
-        break;
+      const hasMoved = (job: Target) => job.message && job.message !== 'reserved' && !unremovable.has(job);
+      if (this.#selection.targets.size === size && !changed.some(hasMoved)) break;
     }
     await this.#marks?.add(changed);
   }

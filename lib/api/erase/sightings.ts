@@ -160,9 +160,9 @@ export function sightingOfRow(row: InboxJob, failed?: StoredFailedJob): Sighting
   };
 }
 
-export function sightingOfSample({ id, queue, name, group = null, error }: ErrorSample): Sighting {
+export function sightingOfSample({ id, queue, name, group, error }: ErrorSample): Sighting {
   return {
-    job: { ...fieldsOf(id, queue), name, group, error: { name: '', message: error } },
+    job: { ...fieldsOf(id, queue), name, group: group ?? null, error: { name: '', message: error } },
     links: {},
     unknown: ['metadata', 'key', 'args'],
   };

@@ -11,7 +11,7 @@ import {
 import type { Reader } from '../../features/keys/index.js';
 import { entryOf, outboxOf, unwrapped } from '../../features/outbox/index.js';
 import { Steps } from '../../features/steps/index.js';
-import { isSameEnd, type StatusView, Tracker } from '../../features/tracking/index.js';
+import { isErased, isSameEnd, type StatusView, Tracker } from '../../features/tracking/index.js';
 import { formatCount } from '../../internal/format.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
 import type { JobSummary, Summarizer } from './job-summary.js';
@@ -54,8 +54,10 @@ export async function locate(
   const { id, isRoutine, transaction } = wanted;
   const { browse, failedJobs } = connection.backend.capabilities;
   const { records } = connection.feature(Tracker);
-  const readStatus = async () =>
-    connection.hasStateStore ? (transaction?.read(records, id) ?? records.find(id)) : null;
+  const readStatus = async () => {
+    const view = connection.hasStateStore ? await (transaction?.read(records, id) ?? records.find(id)) : null;
+    return view?.value && isErased(view.value) ? { ...view, value: null } : view;
+  };
   const status = known ?? (await readStatus());
   const { state, queue = wanted.queue } = status?.value ?? {};
   const notes: string[] = [];

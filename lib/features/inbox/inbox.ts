@@ -74,7 +74,9 @@ export class Inbox implements WorkerFeature {
 
   /** Returns null unless the failed job is a row of the inbox. Its queue is that of the failed job. */
   jobOfFailedRow(stored: StoredFailedJob): InboxJob | null {
-    const row = inboxTableOf((outboxOf(this.#connection) ?? this.#connection).backend)?.rowOfFailedJob(stored);
+    const row = inboxTableOf((outboxOf(this.#connection) ?? this.#connection).backend)?.rowOfFailedJob(
+      stored,
+    );
     return row ? inboxJobOf(row, this.#definitionOf(row)) : null;
   }
 

@@ -1,0 +1,80 @@
+import { describe, expect, it } from 'vitest';
+import {
+  eraseAll,
+  linesWith,
+  openProcess,
+  placesOf,
+  plantEverywhere,
+  STORES,
+  Task,
+} from '../support/erasure.js';
+import { waitFor } from '../support/eventually.js';
+import { Random } from '../support/random.js';
+import { isTested } from '../support/servers.js';
+
+const ACME = { metadata: { tenant: 'acme' } };
+
+describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %s', (name) => {
+  it('leaves nothing of one tenant, and everything of the other', async () => {
+    const store = await STORES[name]();
+    const process = await openProcess(store, { monitoring: true });
+    const worker = await process.start();
+    await Promise.all([plantEverywhere(process, 'acme'), plantEverywhere(process, 'globex')]);
+    await worker.stop();
+    const [before, others] = [await placesOf(store, 'acme'), await placesOf(store, 'globex')];
+    const runs = process.runs.length;
+
+    const expected = await process.admin.erase(ACME, { dryRun: true });
+    expect(await placesOf(store, 'acme')).toEqual(before);
+    expect(await process.admin.erase(ACME)).toEqual({ erased: expected.erased, remaining: [] });
+
+    expect(await linesWith(store, 'acme')).toEqual([]);
+    expect(await placesOf(store, 'globex')).toEqual(others);
+    expect(await process.admin.erase(ACME)).toEqual({ erased: 0, remaining: [] });
+    await process.start({ queues: ['work', 'idle'] });
+    await waitFor('the other tenant', () =>
+      ['callback', 'held', 'tracked-link'].every((place) => process.runs.includes(`globex:${place}`)),
+    );
+    expect(process.runs.slice(runs).filter((text) => text.includes('acme'))).toEqual([]);
+    expect(await linesWith(store, 'acme')).toEqual([]);
+  });
+
+  it('leaves nothing while ten workers run, retry and chain its jobs', async () => {
+    const store = await STORES[name]();
+    const process = await openProcess(store, { monitoring: true });
+    const { queue, runs } = process;
+    const random = new Random(118);
+    const entryOf = (tenant, n) => ({
+      job: new Task({
+        text: `${tenant}:busy`,
+        n,
+        ...(random.chance(0.3) && { act: random.pick(['fail', 'retry']) }),
+      }),
+      metadata: { tenant },
+      maxAttempts: 3,
+      backoff: random.pick([0, 0.01]),
+      ...random.pick([{}, {}, { track: { args: true } }, { group: `group-${n % 3}` }]),
+    });
+    const entries = (tenant, length) => Array.from({ length }, (_, n) => entryOf(tenant, n));
+    for (let round = 0; round < 10; round += 1) {
+      for (const tenant of ['acme', 'globex']) {
+        await queue.pushMany(entries(tenant, 15));
+        await queue.chain(entries(tenant, 4));
+        await queue.batch(entries(tenant, 5), { onFinish: entryOf(tenant, 0) });
+      }
+    }
+    const last = await queue.push(new Task({ text: 'globex:last' }), { track: true, priority: -1 });
+    for (let count = 0; count < 10; count += 1) await process.start({ concurrency: 2 });
+    await waitFor('the first jobs', () => runs.length > 30);
+
+    await eraseAll(process, ACME);
+
+    const runsBefore = runs.length;
+    expect(await linesWith(store, 'acme')).toEqual([]);
+    await queue.job(last).result();
+    await waitFor('the other batches', async () => (await process.admin.batches.counts()).running === 0);
+    await process.client.close();
+    expect(runs.slice(runsBefore).filter((text) => text.includes('acme'))).toEqual([]);
+    expect(await linesWith(store, 'acme')).toEqual([]);
+  });
+});
