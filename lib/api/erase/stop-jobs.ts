@@ -59,32 +59,31 @@ async function removeUntracked({ backend }: QueueConnection, targets: readonly T
 }
 
 async function stop(connection: QueueConnection, target: Target): Promise<void> {
-  const mayBeQueued = target.links.isTracked
-    ? await cancel(connection, target)
-    : target.message !== undefined;
-  if (!mayBeQueued) return void (target.message = undefined);
+  const { id, links, message, timers = [] } = target;
+  const isDequeued = links.isTracked ? await cancel(connection.feature(Tracker), id) : undefined;
+  const fireTimers = () => Promise.all(timers.map((name) => fireTimer(connection, name)));
+  // A timer may push the job, and another may wait for its removal.
+  await fireTimers();
+  target.message = undefined;
+  if (isDequeued ?? (message === undefined && timers.length === 0)) return;
   // It may have failed since it was seen.
   target.failedIn ??= { queue: target.queue };
-  const isSeen = target.message !== undefined;
-  target.message = undefined;
   for (const place of connection.waitingPlaces) {
-    const stored = await place.findJob(target.queue, target.id, isSeen ? 'all' : 'newest');
+    const stored = await place.findJob(target.queue, id, message ? 'all' : 'newest');
     if (stored && !(await remove(connection, place, stored, target)))
       target.message = stored.state === 'reserved' ? 'reserved' : 'waiting';
   }
+  await fireTimers();
 }
 
-/** Returns whether the job's message may be left. */
-async function cancel(connection: QueueConnection, { id, message, timers = [] }: Target): Promise<boolean> {
-  const tracker = connection.feature(Tracker);
-  const { value: before } = await tracker.records.find(id);
-  const isUnfinished = before !== null && !isFinished(before.state);
-  if (isUnfinished) await cancelTracked(tracker, id);
-  await Promise.all(timers.map((name) => fireTimer(connection, name)));
-  const { value: status } =
-    isUnfinished || timers.length > 0 ? await tracker.records.find(id) : { value: before };
-  if (isUnfinished) return stageOfStatus(status) !== 'cancelled';
-  return message !== undefined || timers.length > 0 || status?.isQueued === true;
+/** Returns whether the job's message is gone, or undefined if its status cannot tell. */
+async function cancel(tracker: Tracker, id: string): Promise<boolean | undefined> {
+  const { value: status } = await tracker.records.find(id);
+  // The caller that cancelled it may have crashed before this.
+  if (status?.isQueued) await tracker.notifyCancelled(id, status);
+  if (status === null || isFinished(status.state)) return status?.isQueued ? false : undefined;
+  await cancelTracked(tracker, id);
+  return stageOfStatus((await tracker.records.find(id)).value) === 'cancelled';
 }
 
 /** Does now what a worker would do with a record that still has a cancelled job. Any process may do that at any time. */

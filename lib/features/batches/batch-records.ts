@@ -267,7 +267,7 @@ export class BatchRecords extends Records<BatchRecord> {
         this.client.store.trim(PART_KIND, groupOf(id, part), { keep: 0, limit }),
       );
     await this.update(id, (batch) =>
-      batch && hasCancelledJobs(batch) ? { ...batch, removal: 'done' } : null,
+      batch && hasCancelledJobs(batch) ? { ...batch, name: null, removal: 'done' } : null,
     );
   }
 

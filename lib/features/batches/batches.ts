@@ -240,13 +240,11 @@ export class Batches implements Feature, BatchHooks {
     await deleteMemberCopies(this.records, job, { id, index }, isDeleted);
   }
 
-  /** Repairs the journals with a failure or a result of these members now, because a later repair would store those again. */
+  /** Repairs the journals of these members now, because a later repair would store their failures and results again. */
   async applyJournalsOf(id: string, indexes: ReadonlySet<number>): Promise<void> {
     await this.applied(id);
     await this.records.journals.forEach(`journals:${id}`, (journal, view) =>
-      view.value?.some(({ index, failure, result }) => (failure ?? result) && indexes.has(index))
-        ? this.#repair(journal, view, true)
-        : undefined,
+      view.value?.some(({ index }) => indexes.has(index)) ? this.#repair(journal, view, true) : undefined,
     );
   }
 

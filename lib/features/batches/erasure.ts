@@ -145,6 +145,7 @@ export async function removeIfErased(batches: Batches, id: string): Promise<void
   const { records, progress } = batches;
   await batches.applied(id);
   const view = await records.find(id);
+  if (view.value?.removal === 'started') return records.finishRemoval(id);
   const batch = batchIn(view);
   if (batch === null || (await hasOtherJobs(batches, id, batch))) return;
   // A producer may have added a member since.
