@@ -1,15 +1,23 @@
-import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
+import * as v from 'valibot';
+import {
+  InvalidQueueArgumentException,
+  type JobBody,
+  parseArgument,
+  QueueConfigurationException,
+} from '../contract/index.js';
+import { openArguments, whyLocked } from '../encryption/index.js';
 import {
   aheadOf,
   blockerOf,
   cancelRequest,
   droppedIn,
-  GROUP,
   isReplaceable,
   isRetired,
   jobOf,
+  listSchedules,
   missedInPause,
   type MissedPolicy,
+  NAME_PREFIX,
   newestPlan,
   type OverlapPolicy,
   planOf,
@@ -31,14 +39,14 @@ import {
 } from '../features/schedules/index.js';
 import { Tracker } from '../features/tracking/index.js';
 import { formatCount } from '../internal/format.js';
-import { strictOptions } from '../internal/options.js';
-import type { InCall, PushableJob, Usage } from '../jobs/index.js';
+import { BOOLEAN, strictOptions } from '../internal/options.js';
+import { type InCall, type PushableJob, rebuildJob, type Usage } from '../jobs/index.js';
 import { errorText, newId, type QueueConnection } from '../queue/index.js';
 import { PAGE, type StateView } from '../state/index.js';
 import type { Queue } from './queue.js';
 
 /**
- * A stored schedule. It never shows the job's arguments. If the stored data is corrupt, only `name` and `error` are set.
+ * A stored schedule. If the stored data is corrupt, only `name` and `error` are set.
  *
  * @publicApi
  */
@@ -85,10 +93,19 @@ export interface Schedule {
   readonly lastSeenAt: Date | null;
   /** Why the latest job could not be pushed, or why the schedule cannot be read. */
   readonly error: string | null;
+  /**
+   * Only `get()` with `showArgs` sets it. It has the job's exact arguments by name, also the sensitive ones. It is null for a
+   * schedule from code, which creates a new job for each due time.
+   */
+  readonly args?: Readonly<Record<string, unknown>> | null;
+  /** The job's exact metadata. It is set and null when `args` is. */
+  readonly metadata?: Readonly<Record<string, string>> | null;
 }
 
 /** Options of `QueueSchedules.list()`. */
 export interface ScheduleListOptions {
+  /** Lists only the schedules whose names begin with this text. Pass it with every page. */
+  readonly prefix?: string | undefined;
   /** The most schedules on a page. Defaults to 50. */
   readonly limit?: number;
   /** The cursor of the previous page. */
@@ -106,7 +123,8 @@ export function describeMissed({ missed, hasMissedMore }: NonNullable<Schedule['
   return `${hasMissedMore ? 'more than ' : ''}${formatCount(missed)} due time${missed === 1 ? '' : 's'}`;
 }
 
-const LIST_OPTIONS = strictOptions(PAGE);
+const LIST_OPTIONS = strictOptions({ ...PAGE, prefix: v.optional(NAME_PREFIX, '') });
+const GET_OPTIONS = strictOptions({ showArgs: v.optional(BOOLEAN) });
 
 /**
  * Manages the schedules of one connection, from any process. Injecting it throws `QueueConfigurationException` if the
@@ -148,17 +166,31 @@ export class QueueSchedules {
     return this.#withRuns(name, view);
   }
 
-  /** Returns null if there is no such schedule. */
-  async get(name: string): Promise<Schedule | null> {
+  /**
+   * Returns null if there is no such schedule. `showArgs` adds the job's `args` and `metadata`. That needs the job's class, and
+   * the key of encrypted arguments.
+   */
+  async get(
+    name: string,
+    options: { readonly showArgs?: boolean | undefined } = {},
+  ): Promise<Schedule | null> {
+    const { showArgs } = parseArgument('get()', GET_OPTIONS, options);
     const view = await this.#read('get()', name);
-    return view.record && this.#withRuns(name, view);
+    const schedule = view.record && (await this.#withRuns(name, view));
+    if (schedule === null || !showArgs) return schedule;
+    const body = view.value?.template?.body;
+    return {
+      ...schedule,
+      args: body ? exactArguments(this.#connection, body) : null,
+      metadata: body?.metadata ?? null,
+    };
   }
 
   /** Returns a page of all schedules, including those that other processes declare in code. */
   async list(options: ScheduleListOptions = {}): Promise<SchedulePage> {
-    const { limit, cursor } = parseArgument('list()', LIST_OPTIONS, options);
-    if (cursor === undefined) await this.#scheduler.register();
-    const page = await this.#scheduler.records.list(GROUP, limit, cursor);
+    const query = parseArgument('list()', LIST_OPTIONS, options);
+    if (query.cursor === undefined) await this.#scheduler.register();
+    const page = await listSchedules(this.#scheduler.records, query);
     return {
       schedules: await Promise.all(page.views.map((view) => this.#withRuns(view.id, view))),
       cursor: page.cursor,
@@ -266,6 +298,22 @@ export class QueueSchedules {
     await this.#scheduler.register([name]);
     return this.#scheduler.records.read(name);
   }
+}
+
+/** It throws instead of returning a stored form or `[encrypted]`, which the caller would store again as the real value. */
+function exactArguments({ registry, keyring }: QueueConnection, body: JobBody): Record<string, unknown> {
+  const definition = registry?.().find(body.class);
+  if (!definition) {
+    throw new QueueConfigurationException(
+      `get(): showArgs needs the class of the job ${body.class} to decode its arguments, but this process does not register ` +
+        'it. Add the class to provideJobs(), or pass it to handle() of a client from connectQueue().',
+    );
+  }
+  const args = openArguments(keyring, body.args);
+  const locked = whyLocked(keyring, args);
+  if (locked) throw locked;
+  const job = rebuildJob(definition, { ...body, args });
+  return Object.fromEntries(definition.args.map(({ property }) => [property, Reflect.get(job, property)]));
 }
 
 async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedule, 'recentRuns'>> {

@@ -1,4 +1,5 @@
 import { describeMissed, QueueSchedules, type Schedule } from '../../api/index.js';
+import { NAME_PREFIX } from '../../features/schedules/index.js';
 import { pauseAge } from '../../features/limits/index.js';
 import { TEXT } from '../../module/configuration/option.js';
 import {
@@ -23,11 +24,20 @@ const listCommand = command({
   name: 'schedules list',
   summary: 'Lists schedules with their next run times and recent outcomes.',
   details: ['A schedule from code is listed once a worker that declares it has started. Times are in UTC.'],
-  options: { connection: CONNECTION, ...pageOptions('schedules') },
-  async run({ limit, cursor }, context) {
+  options: {
+    connection: CONNECTION,
+    prefix: {
+      schema: NAME_PREFIX,
+      flag: 'prefix',
+      takes: 'text',
+      summary: 'List only the schedules whose names begin with this text.',
+    },
+    ...pageOptions('schedules'),
+  },
+  async run({ prefix, limit, cursor }, context) {
     const { terminal } = context;
     const { connection, schedules } = await open(context);
-    const page = await schedules.list({ limit, cursor });
+    const page = await schedules.list({ prefix, limit, cursor });
     if (page.schedules.length === 0) explainEmpty(context, 'schedules', { cursor });
     terminal.printJson({ connection, ...page });
     const titles = [
@@ -42,7 +52,7 @@ const listCommand = command({
       'recent runs',
     ];
     const rows = page.schedules.map(rowOf);
-    terminal.printTable([titles, ...rows], 'no schedules');
+    terminal.printTable([titles, ...rows], prefix ? 'no schedules match --prefix' : 'no schedules');
     if (terminal.isJson) return 0;
     for (const { name, error } of page.schedules) if (error !== null) terminal.note(`"${name}": ${error}`);
     terminal.noteNextPage(page.cursor);

@@ -3,6 +3,7 @@ export * from './blocking.js';
 export * from './declared-schedule.js';
 export * from './due-schedules.js';
 export * from './firing.js';
+export * from './listing.js';
 export * from './name-clashes.js';
 export { cancelRequest, withRequest } from './requests.js';
 export * from './schedule-options.js';

@@ -82,11 +82,17 @@ export interface Rules extends TimingRule {
 
 type Exception = new (message: string, options?: ErrorOptions) => Error;
 
+export const MAX_NAME_LENGTH = 200;
+export const NAME_PREFIX = must(
+  `a string of up to ${MAX_NAME_LENGTH} printable ASCII characters`,
+  v.pipe(v.string(), v.regex(/^[ -~]*$/), v.maxLength(MAX_NAME_LENGTH)),
+);
 export const SCHEDULE_NAME = must(
-  `a string of 1 to 200 printable ASCII characters that does not begin with "${TIMER_PREFIX}"`,
+  `a string of 1 to ${MAX_NAME_LENGTH} printable ASCII characters that does not begin with "${TIMER_PREFIX}"`,
   v.pipe(
     v.string(),
-    v.regex(/^[ -~]{1,200}$/),
+    v.regex(/^[ -~]+$/),
+    v.maxLength(MAX_NAME_LENGTH),
     v.check((name) => !name.startsWith(TIMER_PREFIX)),
   ),
 );
