@@ -63,10 +63,13 @@ import {
   type JobQuery,
   type JobSearchOptions,
   type JobSearchPage,
+  type JobSummary,
   knownQueues,
   locate,
   type QueueFinding,
   search,
+  searchAll,
+  type SearchAllOptions,
 } from './inspect/index.js';
 import { QueueSchedules } from './queue-schedules.js';
 import type { Queue } from './queue.js';
@@ -116,6 +119,17 @@ export class QueueAdmin {
    */
   erase(filter: JobFilter, options: BulkOptions = {}): Promise<EraseResult> {
     return erase(this.#connection, filter, options);
+  }
+
+  /**
+   * Yields every job that matches, and holds one page at a time. The loop may retry or delete the jobs that it gets. It throws
+   * `QueueNotAdministrableException` if some jobs cannot be searched, unless `onIncomplete` is set.
+   */
+  searchAll(
+    filter: JobFilter = {},
+    options: SearchAllOptions = {},
+  ): AsyncGenerator<JobSummary, void, undefined> {
+    return searchAll(this.#connection, filter, options);
   }
 
   /** Returns all that needs attention, as `doctor` and the dashboard list it. A check that fails becomes a finding too. */

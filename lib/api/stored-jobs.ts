@@ -184,7 +184,9 @@ export class FailedJobs {
       const summarizer = new Summarizer(this.#viewer, filter.showArgs);
       // The list of all queues keeps several queues in one order.
       const lists = queues && (this.#scans || queues.length < 2) ? queues : [undefined];
-      const sources = new Map(lists.map((name) => [`failed ${name}`, failedSource(this.#backend, name)]));
+      const sources = new Map(
+        lists.map((name) => [`failed ${name}`, failedSource(this.#backend, name, filter.since)]),
+      );
       const isMatch = (job: StoredFailedJob): boolean =>
         matches(summarizer.ofStored(job), filter, { keyHash: () => keyHashOf(job) });
       const result = await scan(sources, isMatch, { limit, cursor });

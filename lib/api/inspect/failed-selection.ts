@@ -174,7 +174,7 @@ export class FailedSelection {
     queues: readonly (string | undefined)[] = queuesOf(this.filter) ?? [undefined],
   ) {
     const summarizer = new Summarizer(this.viewer, this.filter.showArgs, this.filter.text !== undefined);
-    const lists = queues.map((queue) => pagesOf(failedSource(this.backend, queue)));
+    const lists = queues.map((queue) => pagesOf(failedSource(this.backend, queue, this.filter.since)));
     let scanned = 0;
     let isComplete = true;
     const read = async (): Promise<void> => {

@@ -13,6 +13,7 @@ export * from './list-counts.js';
 export * from './locate.js';
 export * from './scan.js';
 export * from './search.js';
+export * from './search-all.js';
 export * from './stalled.js';
 export * from './stuck-steps.js';
 export * from './wait-reasons.js';

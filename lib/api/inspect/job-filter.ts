@@ -36,7 +36,7 @@ export interface JobFilter {
   readonly since?: Date | undefined;
   /** The job ended at this time or earlier. For a job that has not ended, the time of its push counts. */
   readonly until?: Date | undefined;
-  /** A whole unique key. `search()` looks up only the latest job of the key, so it needs no scan. */
+  /** A whole unique key. `search()` looks up only the latest job of the key without a scan, unless `states` is `['failed']`. */
   readonly key?: string | undefined;
   /** The job's name. */
   readonly name?: string | undefined;

@@ -12,15 +12,17 @@ const IN_CLI =
 const NOT_KEPT = 'A finished job keeps its arguments only with `track: { args: true }`.';
 const NOT_READABLE = 'Arguments cannot be read while a job is in RabbitMQ or SQS, or not yet in its queue.';
 
+/** Whether a decodable job is shown without its arguments, because this process cannot tell which are sensitive. */
+export function hidesArgs({ registry }: QueueConnection, job: JobSummary, showArgs = false): boolean {
+  return !showArgs && job.name !== null && !registry?.().find(job.name) && bullMqIdOf(job) === null;
+}
+
 /** Returns the reasons why the `args` of a decodable job are null. An unknown class hides whether they are stored at all. */
-export function whyNoArgs(
-  { registry, backend }: QueueConnection,
-  job: JobSummary,
-  showArgs = false,
-): string[] {
+export function whyNoArgs(connection: QueueConnection, job: JobSummary, showArgs = false): string[] {
+  const { registry, backend } = connection;
   const isFinished = job.state !== 'waiting' && job.state !== 'running';
   const notStored = isFinished ? NOT_KEPT : NOT_READABLE;
-  if (showArgs || registry?.().find(job.name ?? '') || bullMqIdOf(job) !== null) return [notStored];
+  if (!hidesArgs(connection, job, showArgs)) return [notStored];
   const hidden = registry === undefined ? IN_CLI : UNREGISTERED;
   const isUsuallyStored = isFinished ? job.state === 'failed' : canBrowse(backend);
   return isUsuallyStored ? [hidden] : [hidden, notStored];

@@ -20,6 +20,9 @@ const PAGE_BYTES = 512 * 1_024;
 const MAX_SCANNED = 10_000;
 const MAX_SCAN_MS = 400;
 
+/** SQL orders failed jobs by a sequence. A slow transaction or a corrected clock puts their times out of that order. */
+const DISORDER_MS = 5 * 60_000;
+
 export interface Scanned {
   readonly id: string;
   readonly body: { readonly length: number };
@@ -33,9 +36,27 @@ export function queuedSource(backend: BrowsingBackend, queue: string, state: Job
   return (page) => backend.listJobs({ queue, state, ...page });
 }
 
-export function failedSource(backend: FailedJobsBackend, queue: string | undefined): Source<StoredFailedJob> {
+/** With `since`, the list ends soon after the jobs that failed since then. */
+export function failedSource(
+  backend: FailedJobsBackend,
+  queue: string | undefined,
+  since?: Date,
+): Source<StoredFailedJob> {
   const onlyPage = backend.capabilities.failedJobs === 'scan' && { limit: MAX_FAILED_SCAN };
-  return (page) => backend.listFailed({ ...(onlyPage || page), ...(queue !== undefined && { queue }) });
+  return async (query) => {
+    const page = await backend.listFailed({ ...(onlyPage || query), ...(queue !== undefined && { queue }) });
+    return isPast(since, page.jobs, ({ failedAt }) => failedAt) ? { ...page, cursor: null } : page;
+  };
+}
+
+/** Whether a list that begins with its newest job has only jobs from before `since` after this page. */
+export function isPast<Item>(
+  since: Date | undefined,
+  page: readonly Item[],
+  timeOf: (item: Item) => Date | null,
+): boolean {
+  if (since === undefined || page.length === 0) return false;
+  return page.every((item) => (timeOf(item)?.getTime() ?? Infinity) < since.getTime() - DISORDER_MS);
 }
 
 export async function* pagesOf<Item extends Scanned>(

@@ -1,4 +1,4 @@
-import { canBrowse, canListQueues } from '../../contract/index.js';
+import { canBrowse, canListQueues, keepsFailedJobs } from '../../contract/index.js';
 import { Keys } from '../../features/keys/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
@@ -87,17 +87,23 @@ export function stateNameOf(
   return named ?? (job.parkedFor === undefined ? searchStateOf(job) : 'parked');
 }
 
+export const EMPTY_QUEUES_NOTE =
+  'Without monitoring, a queue that is empty now may be left out. Name it to search its finished jobs.';
+
+export async function mayMissEmptyQueues(connection: QueueConnection): Promise<boolean> {
+  return connection.hasStateStore && !(await connection.feature(Monitoring).isOn());
+}
+
 export async function search(connection: QueueConnection, options: JobSearchOptions): Promise<JobSearchPage> {
   const query = parseFilter('search()', OPTIONS, options);
   const named = queuesOf(query);
   const queues = named ?? (await knownQueues(connection));
-  const lists = new Lists(connection, new Summarizer(connection, query.showArgs));
+  const lists = new Lists(connection, new Summarizer(connection, query.showArgs), { since: query.since });
   const { notes } = lists;
-  if (!named && connection.hasStateStore && !(await connection.feature(Monitoring).isOn()))
-    notes.add(
-      'Without monitoring, a queue that is empty now may be left out. Name it to search its finished jobs.',
-    );
-  if (query.key !== undefined) {
+  if (!named && (await mayMissEmptyQueues(connection))) notes.add(EMPTY_QUEUES_NOTE);
+  // A key knows only its latest job, and no untracked one that has failed. A search for failed jobs must agree with `admin.failed`.
+  const readsOnlyFailed = keepsFailedJobs(connection.backend) && statesOf(query).join() === 'failed';
+  if (query.key !== undefined && !readsOnlyFailed) {
     const jobs = await latestOfKey(connection, queues, { ...query, key: query.key });
     return { jobs, scanned: jobs.length, cursor: null, stoppedAt: null, notes: [...notes] };
   }
@@ -157,7 +163,10 @@ export async function searchNewest(
   const query = parseFilter('search()', OPTIONS, options);
   const { queues } = options;
   const states = statesOf(query);
-  const lists = new Lists(connection, new Summarizer(connection, query.showArgs), how);
+  const lists = new Lists(connection, new Summarizer(connection, query.showArgs), {
+    ...how,
+    since: query.since,
+  });
   const isUnfinished = (state: SearchState): boolean => ['ready', 'delayed', 'running'].includes(state);
   // One request saves several for each empty queue.
   const skipsEmpty = queues.length > 1 && canListQueues(connection.backend) && states.some(isUnfinished);

@@ -21,7 +21,7 @@ const CLASSES = {
   QueueAdmin: [
     QueueAdmin,
     // No rule reads the metrics that `clearMetrics()` deletes.
-    'queues explain search findings diagnose workers metrics events demand limits group clearMetrics',
+    'queues explain search searchAll findings diagnose workers metrics events demand limits group clearMetrics',
   ],
   ClearableQueue: [ClearableQueue, ''],
   FailedJobs: [FailedJobs, 'list find summary stillFailed'],
