@@ -1,17 +1,9 @@
 import * as v from 'valibot';
-import type { JobFilter } from '../api/index.js';
 import { MAX_DELAY_SECONDS, NAME, NAME_PATTERN } from '../contract/index.js';
 import { must } from '../internal/options.js';
+import { secondsIn } from '../internal/typed-times.js';
 import { usageError } from '../module/configuration/flags.js';
-import {
-  COUNT,
-  listOf,
-  type OptionTable,
-  SECRET,
-  type Settings,
-  SWITCH,
-  TEXT,
-} from '../module/configuration/option.js';
+import { COUNT, listOf, type OptionTable, SECRET, SWITCH, TEXT } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 
 /** The flags of every command. */
@@ -48,14 +40,6 @@ export const CONNECTION = {
 };
 
 export const FORCE = { ...SWITCH, flag: 'force', summary: 'Confirm the deletion, which cannot be undone.' };
-
-const UNIT_SECONDS = { d: 86_400, h: 3_600, m: 60, s: 1 };
-
-/** A number without a unit is rejected, because reading "7" as seconds would delete almost everything. */
-export function secondsIn(age: unknown): number {
-  const [, count, unit] = /^(\d+(?:\.\d+)?)([dhms])$/.exec(String(age)) ?? [];
-  return Number(count) * UNIT_SECONDS[unit as keyof typeof UNIT_SECONDS];
-}
 
 export const AGE = v.pipe(
   must(
@@ -109,51 +93,6 @@ export const SHOW_ARGS = {
   flag: 'show-args',
   summary: 'Read argument values, including sensitive ones.',
 };
-
-const term = (flag: string, takes: string, summary: string) => ({
-  ...TEXT,
-  flag,
-  takes,
-  summary,
-  defaultText: 'any',
-});
-
-/** The flags of a `JobFilter`. */
-export const FILTER_OPTIONS = {
-  name: term('name', 'name', 'Select the jobs with this name.'),
-  group: term('group', 'name', 'Select the jobs of this group.'),
-  worker: term('worker', 'name', 'Select the jobs whose latest run was on this worker.'),
-  appVersion: term(
-    'app-version',
-    'version',
-    'Select the jobs whose latest run was on this version of the application.',
-  ),
-  metadata: {
-    ...term('metadata', 'key=value', 'Select the jobs with this metadata entry. Can be repeated.'),
-    parse: (text: string) => [text],
-    schema: v.array(must('written as key=value', v.pipe(v.string(), v.regex(/^[^=]+=/)), { secret: true })),
-    repeatable: true,
-  },
-  error: term('error', 'text', 'Select the jobs whose error contains this text.'),
-  signature: term('signature', 'signature', 'Select the jobs of this row of `failed summary`.'),
-  text: term(
-    'text',
-    'text',
-    'Select the jobs that have this text in their name, group, metadata or error, or with --show-args in their arguments.',
-  ),
-  showArgs: SHOW_ARGS,
-} satisfies OptionTable;
-
-/** `flags` also has the other flags of the command. */
-export function filterOf(flags: Settings<typeof FILTER_OPTIONS>): JobFilter {
-  const names = Object.keys(FILTER_OPTIONS) as (keyof typeof FILTER_OPTIONS)[];
-  const terms = Object.fromEntries(names.map((name) => [name, flags[name]]));
-  const entries = flags.metadata?.map((entry) => [
-    entry.slice(0, entry.indexOf('=')),
-    entry.slice(entry.indexOf('=') + 1),
-  ]);
-  return { ...terms, metadata: entries && Object.fromEntries(entries) };
-}
 
 export const REQUIRED = 'none (required)';
 

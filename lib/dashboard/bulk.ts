@@ -51,7 +51,7 @@ async function ask(
   remember: (params: Params) => void,
 ): Promise<string> {
   const { site, filter, settings } = visit;
-  const { signature, ...named } = visit.filterParams;
+  const { signature, since: _, until: __, ...named } = visit.filterParams;
   const { failed } = site.admin;
   const times: number[] = [];
   let count = 0;
@@ -74,9 +74,12 @@ async function ask(
         error: await shownError(visit, site, group.exampleId, group.error),
       });
   }
-  remember({ until: times.join(), asked: String(count) });
+  // An age would select other jobs by the time of the answer.
+  const range = { since: filter.since?.toISOString(), until: filter.until?.toISOString() };
+  remember({ ...range, failedUntil: times.join(), asked: String(count) });
+  const period = Object.entries(range).flatMap(([end, time]) => (time ? `, ${end} ${time}` : []));
   const terms = Object.entries(named).flatMap(([name, value]) => (value ? `the ${name} "${value}"` : []));
-  const jobs = `${formatJobs(count, 'failed')} of ${queues.join(', ')}${terms.length > 0 ? `, with ${terms.join(' and ')}` : ''}`;
+  const jobs = `${formatJobs(count, 'failed')} of ${queues.join(', ')}${period.join('')}${terms.length > 0 ? `, with ${terms.join(' and ')}` : ''}`;
   const rest = hasMore
     ? ' Only the oldest failed jobs can be read at once, so more may match afterwards.'
     : '';
@@ -90,7 +93,7 @@ async function run(
   { signal, onProgress }: BulkOptions,
 ): Promise<string> {
   const { site, filter, params } = visit;
-  const times = params['until']?.split(',');
+  const times = params['failedUntil']?.split(',');
   const sum = { done: 0, changed: 0, duplicates: 0, isComplete: true };
   const parents: FailedParent[] = [];
   const reject = (error: unknown): never => {

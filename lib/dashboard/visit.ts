@@ -5,6 +5,7 @@ import {
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
+import { boundIn, TIME_FORMS } from '../internal/typed-times.js';
 import { DEFAULT_CONNECTION, errorText, safeError, withoutUndefined } from '../queue/index.js';
 import type { Content, Params } from './html.js';
 import type { DashboardAction, DashboardSettings } from './options.js';
@@ -59,6 +60,8 @@ const EXPLAINED = [
 export class Visit {
   /** Whether the page refreshes itself. */
   isLive = true;
+  /** An age in the filter counts back from here, so all parts of a page have the same range. */
+  readonly #now = Date.now();
   readonly #decisions = new Map<string, Promise<boolean>>();
 
   constructor(
@@ -82,21 +85,35 @@ export class Visit {
 
   /** The parameters that `filter` reads. */
   get filterParams(): Params {
-    const { name, group, worker, version, error, signature, text, metadata } = this.params;
-    return { name, group, worker, version, error, signature, text, metadata };
+    const { name, group, worker, version, error, signature, text, metadata, since, until } = this.params;
+    return { name, group, worker, version, error, signature, text, metadata, since, until };
   }
 
   get filter(): JobFilter {
-    const { metadata, version, ...terms } = this.filterParams;
+    const { metadata, version, since: _, until: __, ...terms } = this.filterParams;
     const [, key, value = ''] = /^([^=]+)=(.*)$/s.exec(metadata ?? '') ?? [];
     if (metadata !== undefined && key === undefined)
       throw new Rejection(400, 'Write the metadata as key=value.');
     return withoutUndefined({
       ...terms,
+      ...this.#range,
       appVersion: version,
       ...(key !== undefined && { metadata: { [key]: value } }),
       showArgs: this.settings.showArgs,
     });
+  }
+
+  get #range(): Pick<JobFilter, 'since' | 'until'> {
+    const [since, until] = (['since', 'until'] as const).map((end) => {
+      const text = this.params[end]?.trim();
+      const time = text ? boundIn(text, end, this.#now) : undefined;
+      if (time === null)
+        throw new Rejection(400, `The field "${end === 'since' ? 'Since' : 'Until'}" must be ${TIME_FORMS}.`);
+      return time;
+    });
+    if (since && until && since > until)
+      throw new Rejection(400, 'The field "Since" must not be later than "Until".');
+    return { since, until };
   }
 
   /** A page that does not update itself would keep an outdated value, so it waits for the new one. */

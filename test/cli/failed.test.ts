@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { encodeBody, type NewJob } from '../../lib/contract/index.js';
+import { hashUniqueKey } from '../../lib/queue/index.js';
 import { newJob } from '../support/backends/jobs.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
@@ -251,4 +252,24 @@ test.each([
   expect(code).toBe(64);
   expect(err).toMatch(mentions('--queue', 'limited'));
   expect((await store.backend.count('mail')).failed).toBe(1);
+});
+
+test('--since, --until and --key select jobs in every command with a filter', async () => {
+  const { env, backend } = await sqliteStore();
+  await failJob(backend, mailJob(1, 'mail', hashUniqueKey('order-1')));
+  await failJob(backend, mailJob(2));
+  await backend.store([mailJob(3)]);
+  const jsonOfLine = async (line: string, ...more: string[]) =>
+    (await jsonOf([...line.split(' '), ...more], { env })).json;
+  expect(await jsonOfLine('job search --until=2026-01-02', '--since=2026-01-02 03:04')).toMatchObject({
+    jobs: [{ id: mailJob(3).id }],
+  });
+  expect(await jsonOfLine('failed list --since=1h --key=order-1')).toMatchObject({ jobs: [{ id: ID }] });
+  expect(await jsonOfLine('failed summary --until=1h')).toMatchObject({ groups: [] });
+  expect(await jsonOfLine('failed retry --all --until=1h')).toMatchObject({ changed: 0 });
+  for (const flags of [['--since=01/02/2026'], ['--until='], ['--since=1h', '--until=2h']]) {
+    const { code, err } = await commandLine(['failed', 'forget', '--force', ...flags], { env });
+    expect([code, err]).toEqual([64, expect.stringMatching(/--since|--until/)]);
+  }
+  expect(await jsonOfLine('failed forget --since=1h --force')).toMatchObject({ changed: 2 });
 });

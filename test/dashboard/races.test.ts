@@ -44,6 +44,33 @@ test('a bulk deletion spares the jobs that failed after its question', async () 
   expect((await admin.failed.summary({})).groups.map(({ count }) => count)).toEqual([3, 1]);
 });
 
+test('a range of time stays in the form, the pages and a bulk change, and a bad one changes nothing', async () => {
+  const { fail, ask, get, post, admin } = await start();
+  await fail('a', 30);
+  const rowsOf = async (params: Record<string, string>) => {
+    const { text } = await get({ page: 'search', ...params });
+    for (const [name, value] of Object.entries(params))
+      expect(text).toContain(`name="${name}" value="${value}"`);
+    return { text, count: text.match(/name="job:/g)?.length ?? 0 };
+  };
+  const first = await rowsOf({ since: '1h' });
+  expect([first.count, first.text]).toEqual([25, expect.stringMatching(/href="[^"]*since=1h[^"]*cursor=/)]);
+  expect((await rowsOf({ until: '1h' })).count).toBe(0);
+  expect(await rowsOf({ since: '1/2/30' })).toEqual({ count: 0, text: expect.stringContaining('7d') });
+  expect((await get({ page: 'failures', since: '1h' })).text).toContain(
+    'type="hidden" name="since" value="1h"',
+  );
+
+  const deletion = { do: 'delete-failures', queue: 'a' };
+  expect((await post({ ...deletion, since: 'today' })).status).toBe(400);
+  await post(await ask({ ...deletion, until: '1h' }));
+  expect((await admin.failed.list()).jobs).toHaveLength(30);
+  const form = await ask({ ...deletion, since: '1h' });
+  expect(Date.parse(form['since']!)).toBeLessThan(Date.now());
+  await post(form);
+  expect((await admin.failed.list()).jobs).toEqual([]);
+});
+
 test('a queue that has grown far beyond the question is not cleared', async () => {
   const { ask, post, queue } = await start();
   await queue.push(new Pay('a'));

@@ -20,11 +20,10 @@ import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
 import { displayed, inOrderOfFailure, isForbidden, withoutUndefined } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
+import { FILTER_OPTIONS, filterOf } from '../filter-flags.js';
 import {
   CONNECTION,
   describeAge,
-  FILTER_OPTIONS,
-  filterOf,
   FORCE,
   IDS,
   olderThanOption,

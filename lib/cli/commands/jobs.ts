@@ -4,12 +4,9 @@ import {
   type ExplainedJob,
   formatStartCount,
   type JobQuery,
-  LIST_NAMES,
-  listOptions,
   monitoredFleet,
   type Queue,
   QueueAdmin,
-  SEARCH_STATES,
   stalledAmong,
   START_OUTCOMES,
   startNotes,
@@ -21,15 +18,8 @@ import { must } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { numeric, type Settings, SWITCH } from '../../module/configuration/option.js';
 import { command, type CommandContext } from '../command.js';
-import {
-  CONNECTION,
-  FILTER_OPTIONS,
-  filterOf,
-  IDS,
-  pageOptions,
-  queuesOption,
-  SHOW_ARGS,
-} from '../options.js';
+import { SEARCH_OPTIONS, searchFilterOf } from '../filter-flags.js';
+import { CONNECTION, IDS, pageOptions, SHOW_ARGS } from '../options.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';
 import {
   formatCount,
@@ -216,40 +206,19 @@ const SEARCH_MS = 5_000;
 
 export const jobSearchCommand = command({
   name: 'job search',
-  summary: 'Finds jobs by unique key, name, group, metadata, error or text.',
+  summary: 'Finds jobs by unique key, name, group, metadata, error, text or time.',
   details: ['It reads running, failed, finished, delayed and then ready jobs, and says where it stopped.'],
   options: {
     connection: CONNECTION,
-    queues: queuesOption('all known queues'),
-    states: {
-      parse: (text: string) => text.split(','),
-      schema: must(`a list of ${LIST_NAMES.join(', ')}`, v.array(v.picklist(LIST_NAMES))),
-      flag: 'state',
-      takes: 'states',
-      summary: `Comma-separated states: ${SEARCH_STATES.join(', ')}. Or only retrying, or only parked (waiting between steps).`,
-      defaultText: 'all',
-    },
-    key: {
-      schema: UNIQUE_KEY,
-      flag: 'key',
-      takes: 'key',
-      summary: 'Select the job with this unique key.',
-      defaultText: 'any',
-    },
-    ...FILTER_OPTIONS,
+    ...SEARCH_OPTIONS,
     scanAll: SCAN_ALL,
     ...pageOptions('jobs'),
   },
-  async run({ queues, states, key, scanAll, limit, cursor, ...flags }, context) {
+  async run({ scanAll, limit, cursor, ...flags }, context) {
     const { terminal, connections, stop } = context;
+    const { queues, states } = flags;
+    const query = searchFilterOf(flags);
     const queue = await connections.openFor({ queues });
-    const narrow = states?.find((state) => state === 'parked' || state === 'retrying');
-    if (narrow && states?.length !== 1)
-      throw usageError(`--state=${narrow} cannot be combined with other states.`);
-    const lists = narrow
-      ? listOptions(narrow)
-      : { states: SEARCH_STATES.filter((state) => states?.includes(state) ?? true) };
-    const query = { ...filterOf(flags), queues, ...lists, key };
     const admin = new QueueAdmin(queue);
     const endsAt = performance.now() + SEARCH_MS;
     const goesOn = (found: number): boolean =>

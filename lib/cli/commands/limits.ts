@@ -9,11 +9,12 @@ import {
 } from '../../contract/index.js';
 import { Limits } from '../../features/limits/index.js';
 import { integer, must } from '../../internal/options.js';
+import { secondsIn } from '../../internal/typed-times.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT } from '../../module/configuration/option.js';
 import { type Command, command, type CommandContext } from '../command.js';
 import { formatLimits, LARGEST_GROUPS } from '../limit-report.js';
-import { CONNECTION, queuesOption, REQUIRED, required, secondsIn } from '../options.js';
+import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
 import { countQueues, listQueues, warnOfEmptyQueues } from '../queue-counts.js';
 import { explainEmpty } from '../unsearched.js';
 

@@ -1,9 +1,11 @@
 import {
   countLists,
   hasTerms,
+  type JobFilter,
   LIST_NAMES,
   type ListCounts,
   listOptions,
+  matches,
   stalledAmong,
   sumOfCounts,
   UNCOUNTED,
@@ -62,8 +64,9 @@ export async function searchPage(visit: Visit): Promise<Page> {
     // A broker does not count the failed jobs that are being read.
     if (site.scansFailedJobs) await actions;
     const queues = await queuesOf(site);
+    const rest = { ...visit.filter, text: undefined, queues };
     const exact = looksUp
-      ? await visit.read(site, ['exact', text, queues], () => exactMatches(site, text.trim(), queues))
+      ? await visit.read(site, ['exact', text, rest], () => exactMatches(site, text.trim(), rest))
       : [];
     return jobList(visit, site, state, { queues }, await visit.visible(site, exact));
   };
@@ -106,11 +109,12 @@ export async function stateTabs(
 }
 
 /** An id or a unique key needs no scan. A connection may have no keys, and an outage shows in the scan that follows. */
-async function exactMatches({ admin }: Site, text: string, queues: readonly string[]): Promise<JobRow[]> {
+async function exactMatches({ admin }: Site, text: string, rest: JobFilter): Promise<JobRow[]> {
   const found = ID_PATTERN.test(text) ? (await admin.explain(text)).job : null;
-  return (found ? [found] : ((await admin.search({ key: text, queues }).catch(() => null))?.jobs ?? [])).map(
-    rowOf,
-  );
+  // An id also finds a job whose queue is not known.
+  if (found)
+    return matches(found, { ...rest, queues: undefined }, { keyHash: () => null }) ? [rowOf(found)] : [];
+  return (await admin.search({ ...rest, key: text }).catch(() => null))?.jobs.map(rowOf) ?? [];
 }
 
 export function filterForm({ params, filterParams }: Visit): Html {
@@ -123,6 +127,8 @@ export function filterForm({ params, filterParams }: Visit): Html {
     metadata,
     error,
     signature,
+    since,
+    until,
     cursor: _,
     order: __,
     ...kept
@@ -130,6 +136,7 @@ export function filterForm({ params, filterParams }: Visit): Html {
   return markup`<details data-key="filter" ${Object.values(filterParams).some(Boolean) && 'open'}><summary>Filter</summary><form class="fields" data-keeps-scroll>${hidden(kept)}${field('Text', 'text', text)}${field('Job name', 'name', name)}
     ${field('Group', 'group', group)}${field('Metadata', 'metadata', metadata, 'key=value')}${field('Error', 'error', error)}
     ${field('Worker', 'worker', worker)}${field('Version', 'version', version)}
+    <div class="range">${field('Since (UTC)', 'since', since, '2030-01-31 or 2h')}${field('Until (UTC)', 'until', until, '2030-01-31 09:00')}</div>
     ${signature && field('Error signature', 'signature', signature)}<button>Filter</button></form></details>`;
 }
 
