@@ -201,7 +201,7 @@ describe('searchAll()', { tags: ['no-server'] }, () => {
     await failReady(backend, Job.queue, 60);
     const seen: JobSummary[] = [];
     for await (const job of admin.searchAll({ queue: Job.queue })) {
-      await admin.failed.retry(job.id);
+      await admin.rerun(job.id);
       if (seen.push(job) % 2 === 0) await failReady(backend, Job.queue, 1);
     }
     expect(idsOf(seen)).toEqual(ids.sort());

@@ -86,7 +86,7 @@ describe('clear()', () => {
       code: 'QUEUE_NOT_CLEARABLE',
     });
     expect(hook).not.toHaveBeenCalled();
-    expect(await clearable.clear(queue, { state: undefined })).toBe(1);
+    expect(await clearable.clear(queue)).toBe(1);
   });
 });
 
