@@ -91,6 +91,10 @@ export const NOT_RUN: Record<string, string[]> = {
   'It runs only for a row of the inbox that replaces, and reads only postponed rows.': [
     'inbox/listPostponedRows',
   ],
+  'It runs only for an erasure. inbox-query-plans.test.ts checks its plan.': [
+    'inbox/readRows',
+    'inbox/waitForRows',
+  ],
   'It runs only under an old snapshot, which has its own test.': [
     'firstReady',
     'lastSeq',
