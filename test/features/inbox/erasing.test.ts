@@ -76,12 +76,13 @@ it('leaves out the rows of another connection', { tags: ['no-server'] }, async (
 
 describe.for(DATABASES)('erasing from the inbox on %s', (database) => {
   it('reads each row once, and removes only the given ones', async () => {
-    const { insert, connect, waiting } = await openInbox(database);
+    const { insert, query, connect, waiting } = await openInbox(database);
     const large = 'x'.repeat(100_000);
     await insert(
       ...Array.from({ length: 450 }, (_, n) => ({ name: 'Plain', args: { n, ...(n === 199 && { large }) } })),
     );
-    await insert({ id: '9223372036854775807', name: 'Plain', args: { n: 450 } });
+    await query(`insert into kinetis_queue_inbox (id, name, args) ${database === 'postgres' ? 'overriding system value' : ''}
+      values (9223372036854775807, 'Plain', '{"n": 450}')`);
     const app = await connect([Plain]);
     const rows = await rowsOf(app);
     expect(rows.map(({ args }) => args.n).sort((a, b) => a - b)).toEqual([...Array(451).keys()]);
