@@ -1,11 +1,4 @@
-import { setImmediate } from 'node:timers/promises';
-import {
-  type BuiltInStateStore,
-  canBrowse,
-  outcomesOf,
-  type RecordScan as Scan,
-  type ScannedRecord,
-} from '../../contract/index.js';
+import { type BuiltInStateStore, canBrowse, outcomesOf, type ScannedRecord } from '../../contract/index.js';
 import { BATCH_PREFIX, Batches, dataInPart, type MemberFailure } from '../../features/batches/index.js';
 import { STEPS_PREFIX, STOPPED_PREFIX } from '../../features/steps/index.js';
 import {
@@ -22,7 +15,7 @@ import { eachPage } from '../../internal/each-page.js';
 import { orUndefined } from '../../internal/or-undefined.js';
 import { inParts } from '../../queue/index.js';
 import { isTimerKind, type JobTemplate, TIMER_PREFIX } from '../../state/index.js';
-import { type BulkOptions, type JobSummary, pagesOf } from '../inspect/index.js';
+import { type BulkOptions, type JobSummary, recordPages } from '../inspect/index.js';
 import { deleteSuccessor, sightingOfBullMq, SUCCESSOR_KIND } from './bullmq-records.js';
 import type { Place, Selection, Target } from './selection.js';
 import {
@@ -62,7 +55,7 @@ export class RecordScan {
   async read(): Promise<void> {
     const { connection, filter } = this.#selection;
     this.#historyReadAt = Date.now();
-    for await (const records of this.#pages(await this.#store.scans())) {
+    for await (const records of recordPages(await this.#store.scans(), this.#options.signal)) {
       await this.#selection.consider(records.flatMap((record) => this.#sightingsIn(record)));
       for (const record of records) if (record.kind === SUCCESSOR_KIND) await this.#eraseSuccessor(record);
     }
@@ -70,7 +63,7 @@ export class RecordScan {
     const scans = outcomes
       ? await outcomeScans(outcomes, () => '', { queues: filter.queues, includesExpired: true })
       : [];
-    for await (const records of this.#pages(scans))
+    for await (const records of recordPages(scans, this.#options.signal))
       await this.#selection.consider(
         records.flatMap((record) => this.#inStatus(record, { type: 'outcome' })),
       );
@@ -99,7 +92,7 @@ export class RecordScan {
 
   /** Selects the children of these jobs. A parent that has ended may no longer know them, but their statuses name it. */
   async readChildren(parents: ReadonlySet<string>): Promise<void> {
-    for await (const records of this.#pages(await this.#store.scans())) {
+    for await (const records of recordPages(await this.#store.scans(), this.#options.signal)) {
       for (const record of records) {
         if (!isStatus(record) || !record.value.includes('"parent":"')) continue;
         const status = statusIn(record);
@@ -113,21 +106,6 @@ export class RecordScan {
   /** A scan leaves out the records that have expired, but they are stored until a worker deletes them. */
   async removeExpired(): Promise<void> {
     await deleteInBatches(DELETE_LIMIT, (limit) => this.#store.removeExpired(limit));
-  }
-
-  async *#pages(scans: readonly Scan[]): AsyncGenerator<readonly ScannedRecord[]> {
-    for (const scan of scans) {
-      const source = async (page: Parameters<Scan>[0]) => {
-        const { records, cursor } = await scan(page);
-        return { jobs: records.map((record) => ({ id: record.name, body: record.value, record })), cursor };
-      };
-      for await (const { jobs } of pagesOf(source)) {
-        // Memory and SQLite never wait, so a long scan would block the process.
-        await setImmediate();
-        this.#options.signal?.throwIfAborted();
-        yield jobs.map(({ record }) => record);
-      }
-    }
   }
 
   #sightingsIn(record: ScannedRecord): Seen[] {

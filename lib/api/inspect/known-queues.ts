@@ -1,12 +1,15 @@
 import {
   canListQueues,
+  isBuiltInStore,
   keepsFailedJobs,
+  outcomesOf,
   QueueNotAdministrableException,
   settingOf,
 } from '../../contract/index.js';
 import { BULLMQ_QUEUES, Monitoring } from '../../features/monitoring/index.js';
+import { STATUS_KIND } from '../../features/tracking/index.js';
 import { DEFAULT_CONNECTION, ignoreOutage, type QueueConnection } from '../../queue/index.js';
-import { failedSource, pagesOf } from './scan.js';
+import { failedSource, pagesOf, recordPages } from './scan.js';
 
 const RECENT_FAILURES = 100;
 
@@ -49,6 +52,21 @@ export async function knownQueues(connection: QueueConnection): Promise<string[]
   throw new QueueNotAdministrableException(
     `The queues of ${connection.description} cannot be listed. Name the queue, or ${howToRecordQueues(connection)}, which records them.`,
   );
+}
+
+/** Returns the queues that have finished jobs, or null for a custom state store. It reads the whole store. */
+export async function queuesWithHistory(connection: QueueConnection): Promise<string[] | null> {
+  const { store } = connection.state('The history');
+  if (!isBuiltInStore(store)) return null;
+  const outcomes = connection.isOwnStateStore ? await outcomesOf(connection.backend)?.oldest() : undefined;
+  const queues = new Set(outcomes?.records.map(({ queue }) => queue));
+  for await (const records of recordPages(await store.scans())) {
+    for (const { kind, group } of records) {
+      const [storedName, queue = ''] = group?.split(':') ?? [];
+      if (kind === STATUS_KIND && storedName === connection.storedName) queues.add(queue);
+    }
+  }
+  return [...queues];
 }
 
 /** Monitored workers record the names of their queues. Returns the step that is still missing. */

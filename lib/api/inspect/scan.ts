@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
 import {
   type BrowsingBackend,
@@ -7,6 +8,8 @@ import {
   type JobState,
   MAX_FAILED_SCAN,
   type PageQuery,
+  type RecordScan,
+  type ScannedRecord,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
@@ -75,6 +78,25 @@ export async function* pagesOf<Item extends Scanned>(
       bytes += body.length + (failure?.message.length ?? 0) + (failure?.stack?.length ?? 0);
     limit = Math.min(MAX_PAGE_SIZE, Math.ceil((PAGE_BYTES * Math.max(page.jobs.length, 1)) / bytes));
     cursor = page.cursor;
+  }
+}
+
+/** Reads all records of the scans. */
+export async function* recordPages(
+  scans: readonly RecordScan[],
+  signal?: AbortSignal,
+): AsyncGenerator<readonly ScannedRecord[]> {
+  for (const read of scans) {
+    const source = async (page: PageQuery) => {
+      const { records, cursor } = await read(page);
+      return { jobs: records.map((record) => ({ id: record.name, body: record.value, record })), cursor };
+    };
+    for await (const { jobs } of pagesOf(source)) {
+      // Memory and SQLite never wait, so a long scan would block the process.
+      await setImmediate();
+      signal?.throwIfAborted();
+      yield jobs.map(({ record }) => record);
+    }
   }
 }
 

@@ -13,7 +13,7 @@ import {
 } from './job-filter.js';
 import { Lists } from './job-lists.js';
 import { type JobSummary, Summarizer } from './job-summary.js';
-import { knownQueues } from './known-queues.js';
+import { knownQueues, queuesWithHistory } from './known-queues.js';
 import type { ListedJob } from './list-readers.js';
 import { hidesArgs, whyNoArgs } from './missing-args.js';
 import { pagesOf, type Source } from './scan.js';
@@ -49,12 +49,12 @@ export async function* searchAll(
   const filter = parseFilter('searchAll()', JOB_FILTER, given);
   parseArgument('searchAll()', OPTIONS, options);
   const named = queuesOf(filter);
-  const queues = named ?? (await knownQueues(connection));
   // Without a state store there is no history to miss, unless the caller has asked for it.
   const wanted = statesOf(filter).filter(
     (state) => connection.hasStateStore || filter.states !== undefined || !ONLY_TRACKED.has(state),
   );
-  const gaps = new Set(named ? [] : await whyQueuesAreMissing(connection, wanted));
+  const gaps = new Set<string>();
+  const queues = named ?? (await allQueues(connection, wanted, gaps));
   const summarizer = new Summarizer(connection, filter.showArgs);
   const stages = ORDER.filter((state) => wanted.includes(state)).map((state) => {
     const lists = new Lists(connection, summarizer, { since: filter.since }, gaps);
@@ -82,14 +82,21 @@ export async function* searchAll(
   report('the loop has had all the others');
 }
 
-async function whyQueuesAreMissing(
+/** Adds to `gaps` why some queues may be missing. */
+async function allQueues(
   connection: QueueConnection,
   states: readonly SearchState[],
+  gaps: Set<string>,
 ): Promise<string[]> {
+  const known = await knownQueues(connection);
   if (!canListQueues(connection.backend))
-    return [`The ${connection.driver} backend cannot list its queues. Name them in the filter.`];
-  const readsHistory = states.some((state) => ONLY_TRACKED.has(state));
-  return readsHistory && (await mayMissEmptyQueues(connection)) ? [EMPTY_QUEUES_NOTE] : [];
+    gaps.add(`The ${connection.driver} backend cannot list its queues. Name them in the filter.`);
+  else if (states.some((state) => ONLY_TRACKED.has(state)) && (await mayMissEmptyQueues(connection))) {
+    const emptied = await queuesWithHistory(connection);
+    if (emptied !== null) return [...new Set([...known, ...emptied])].sort();
+    gaps.add(EMPTY_QUEUES_NOTE);
+  }
+  return known;
 }
 
 /** Returns a function that reports each gap once. Its argument says how far the search has come. */
