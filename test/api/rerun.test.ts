@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { defineJob, FailJobException, Job, type JobDelivery } from '../../lib/index.js';
-import { deferred, eventually } from '../support/eventually.js';
+import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { type FeatureFixtureOptions, memoryServers, wrap } from '../support/feature-fixture.js';
 import { BAD, CORRECTED, GOOD, openMailer, rejection } from '../support/rerun.js';
 import { useVirtualTime } from '../support/time.js';
@@ -64,6 +64,22 @@ describe('rerun() of a failed job', () => {
     await queue.job(next).result();
     expect(sent).toMatchObject([{ id, to: GOOD, subject: 'Hi' }, { to: 'next' }]);
     expect((await queue.job(id).details()).args).toEqual({ data: { to: GOOD, subject: 'Hi' } });
+  });
+
+  it('keeps the time for which it was scheduled', async () => {
+    const Report = defineJob<{ to: string }>('report', { maxAttempts: 1 });
+    const times: unknown[] = [];
+    const { admin } = await open({}, {}, (client) =>
+      client.handle(Report, ({ data }, { scheduledAt }) => {
+        times.push(scheduledAt);
+        if (data.to === BAD) throw new FailJobException('No.');
+      }),
+    );
+    await admin.schedules.upsert('report', { job: new Report({ to: BAD }), everySeconds: 1, maxRuns: 1 });
+    const { id } = await waitFor('the failure', async () => (await admin.failed.list()).jobs[0]);
+    await admin.rerun(id, CORRECTED);
+    await eventually('the second run', () => times.length === 2);
+    expect(times).toEqual([expect.any(Date), times[0]]);
   });
 
   it('needs no class without new arguments, and rejects them without it', async () => {
@@ -150,6 +166,13 @@ describe('rerun() of a failed job', () => {
     expect(await admin.rerun(id)).toBe(id);
   });
 
+  it('rejects a job that an operator has deleted', async () => {
+    const { admin, failed } = await open();
+    const id = await failed();
+    await admin.failed.forget(id);
+    await expect(admin.rerun(id)).rejects.toMatchObject(rejection('not-kept'));
+  });
+
   it('pushes a copy once retention has deleted the job, unless its batch has one', async () => {
     const { admin, queue, servers, Mail, failed, listed, sent } = await open();
     const batch = await queue.batch([new Mail({ to: BAD })]);
@@ -185,6 +208,19 @@ describe('rerun() of a member of a batch', () => {
     await admin.resume(name);
     await eventually('the end of the batch', async () => (await batch.status()).state === 'succeeded');
     expect(sent).toMatchObject([{ to: GOOD }]);
+  });
+
+  it('releases the later jobs of a flow', async () => {
+    const { admin, queue, Mail, listed, sent } = await open();
+    const { ids } = await queue.flow({
+      first: new Mail({ to: 'first' }),
+      second: { job: new Mail({ to: BAD }), after: ['first'] },
+      last: { job: new Mail({ to: 'last' }), after: ['second'] },
+    });
+    await listed(ids.second);
+    await admin.rerun(ids.second, CORRECTED);
+    await eventually('the last job', () => sent.length === 3);
+    expect(sent.map(({ to }) => to)).toEqual(['first', GOOD, 'last']);
   });
 
   it('rejects arguments that are too large for the batch', async () => {

@@ -38,6 +38,9 @@ async function rerun(client, cluster: Cluster, action: Action) {
     return 'retried';
   } catch (error) {
     if (error.code !== 'RERUN_REJECTED' && error.code !== 'UNKNOWN_JOB') throw error;
+    // Exception: a fault can keep the batch from recording the failure in time. The caller is told to try again.
+    if (error.reason === 'unfinished' && action.job.isMember && cluster.ledger.faults.length > 0)
+      return false;
     return error.reason === 'key-taken' ? 'duplicate' : 'missing';
   }
 }

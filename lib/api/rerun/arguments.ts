@@ -17,7 +17,9 @@ import {
   BudgetExceeded,
   decryptedIn,
   groupOf,
+  isJobClass,
   type JobDefinition,
+  jobDefinition,
   jobTooLarge,
   markedValues,
   type PushableJob,
@@ -124,7 +126,8 @@ function withChanges(
   for (const [name, given] of Object.entries(changes)) {
     const plan = planOf(definition, name);
     const { parameter } = plan;
-    const value = definition.origin === 'defineJob' ? mergedData(plan, old.args, given) : given;
+    const value =
+      name === 'data' && extendsDefineJob(definition.target) ? mergedData(plan, old.args, given) : given;
     undefinedArgs = undefinedArgs.filter((each) => each !== parameter && !each.startsWith(`${parameter}.`));
     try {
       budget.nextArgument();
@@ -155,7 +158,14 @@ function planOf({ name: job, args: plans }: JobDefinition, name: string): Argume
   );
 }
 
-/** `data` is the only argument of such a job, so replacing it would drop the fields that the caller has left out. */
+/** A class further down may have its own `@Job()`. */
+function extendsDefineJob(target: object | null): boolean {
+  if (target === null) return false;
+  const isDefined = isJobClass(target) && jobDefinition(target).origin === 'defineJob';
+  return isDefined || extendsDefineJob(Reflect.getPrototypeOf(target));
+}
+
+/** `data` holds all values of a job from `defineJob()`, so replacing it would drop the fields that the caller has left out. */
 function mergedData({ codec, property }: ArgumentPlan, old: WireObject, given: unknown): unknown {
   const stored = old[property];
   const data = stored === undefined ? undefined : (codec.schema?.input ?? codec).decode(stored, []);

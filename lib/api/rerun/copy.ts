@@ -1,6 +1,6 @@
 // Pushes a new job from the status of a finished one.
 import { ENCRYPTED } from '../../contract/index.js';
-import { type JobRecord, TRACE_KEYS } from '../../features/tracking/index.js';
+import { isDeletedError, type JobRecord, TRACE_KEYS } from '../../features/tracking/index.js';
 import { REDACTED } from '../../jobs/index.js';
 import {
   carrierOf,
@@ -51,7 +51,10 @@ export async function pushCopy(
 }
 
 /** A status is made for display, so it may lack a part of its job. */
-function sourceIn(id: string, { name, args, group, metadata: all = {}, forCopy }: JobRecord): SourceJob {
+function sourceIn(id: string, record: JobRecord): SourceJob {
+  const { name, args, group, metadata: all = {}, forCopy } = record;
+  if (isDeletedError(record.error))
+    throw rejected('not-kept', id, 'was deleted, together with its arguments. Push a new job.');
   if (args === undefined) {
     const rule =
       'A finished job keeps up to 256 KiB of them with `track: { args: true }`, once it has left its queue.';

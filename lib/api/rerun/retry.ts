@@ -85,7 +85,7 @@ async function retryWithArguments(
   const changed = encodeTemplate(job.queue, { ...job.body, ...merged.stored }, job.header);
   const replacement = { v: changed.header.v, body: bodyOf(changed, merged) };
   const copy = hasStateStore
-    ? await memberArguments(connection.feature(Batches).records, changed, job)
+    ? await memberArguments(connection.feature(Batches).records, changed)
     : undefined;
   if (copy === 'unreported')
     throw rejected(
@@ -97,8 +97,8 @@ async function retryWithArguments(
     // The copy goes first. Once the job has left the failed jobs, a retry of the batch may push that copy in its place.
     await copy?.replace();
     const outcome = await backend.retryFailedWith(stored.id, job.queue, job.header.serial, replacement);
-    // A concurrent rerun may have written its arguments in between. This call has its outcome, so an error must not hide that.
-    await (outcome === 'retried' ? copy?.replace() : copy?.restore())?.catch(() => undefined);
+    // This call has its outcome, so an error must not hide that.
+    await (outcome === 'retried' ? copy?.confirm() : copy?.restore())?.catch(() => undefined);
     return outcome;
   };
   const outcome = await retryThrough(connection, { retryFailed }, stored, job);

@@ -4,11 +4,13 @@ import type { JobTemplate } from '../../state/index.js';
 import { waitForWorker } from '../tracking/index.js';
 import { batchIn } from './batch-record.js';
 import type { BatchRecords } from './batch-records.js';
-import { type MemberFailure, withArgumentsOf } from './member-failure.js';
+import { isDeletedMember, isErasedMember, type MemberFailure, withArgumentsOf } from './member-failure.js';
 
-/** Changes the copy of a failed member. Each method is safe to repeat. */
+/** Changes the copy of a failed member. */
 export interface MemberArguments {
   replace(): Promise<unknown>;
+  /** Call it once the job is retried. A concurrent call may have written its own arguments since `replace()`. */
+  confirm(): Promise<unknown>;
   /** Takes back `replace()`, unless another call has changed the arguments since. */
   restore(): Promise<unknown>;
 }
@@ -20,7 +22,6 @@ export interface MemberArguments {
 export async function memberArguments(
   records: BatchRecords,
   job: JobTemplate,
-  old: JobTemplate,
 ): Promise<MemberArguments | 'unreported' | undefined> {
   const { id, index } = job.body.batch ?? {};
   if (id === undefined || index === undefined) return undefined;
@@ -32,18 +33,34 @@ export async function memberArguments(
     (failure) => failure?.body.id !== job.body.id || failure.isResumed === true,
   );
   if (!reported) return 'unreported';
-  const change = (to: JobTemplate, applies: (stored: MemberFailure) => boolean) =>
-    records.parts(id, 'failure', batch).update(String(index), (stored) => {
-      const next = stored && applies(stored) ? withArgumentsOf(to, stored) : stored;
-      return next === stored ? undefined : next;
-    });
+  const failures = records.parts(id, 'failure', batch);
+  // A later failure has its own arguments, and a deleted job must get none.
+  const isCurrent = (stored: MemberFailure | null): stored is MemberFailure =>
+    stored?.failedAt === reported.failedAt && !isDeletedMember(stored);
+  const isChanged = ({ body }: MemberFailure) => isDeepStrictEqual(body.args, job.body.args);
+  let replaced: MemberFailure | null = null;
+  const replace = async (): Promise<void> => {
+    ({ facts: replaced } = await failures.decide(
+      String(index),
+      ({ value }) => (isCurrent(value) && !isChanged(value) ? value : null),
+      (stored) => (stored ? withArgumentsOf(job, stored) : undefined),
+    ));
+  };
   return {
-    // A later failure has its own arguments.
-    replace: () => change(job, ({ failedAt }) => failedAt === reported.failedAt),
+    replace,
+    async confirm() {
+      await replace();
+      // A flow also keeps the copy from which it has pushed the job.
+      if (batch.kind === 'flow')
+        await records
+          .parts(id, 'held', batch)
+          .update(String(index), (held) =>
+            held && !isErasedMember(held) ? withArgumentsOf(job, held) : undefined,
+          );
+    },
     restore: () =>
-      change(
-        old,
-        ({ failedAt, body }) => failedAt === reported.failedAt && isDeepStrictEqual(body.args, job.body.args),
+      failures.update(String(index), (stored) =>
+        replaced && isCurrent(stored) && isChanged(stored) ? withArgumentsOf(replaced, stored) : undefined,
       ),
   };
 }
