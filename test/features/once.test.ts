@@ -29,7 +29,7 @@ describe('a push that outlasts the lease of its record', () => {
     const batch = await site.queue.batch(jobs(3));
     site.handler = fail;
     await site.runAll();
-    await site.admin.failed.flush();
+    await site.servers.jobs.flushFailed();
     expect(await slowProcess.queue.batch(batch.id).retry()).toBe(3);
     expect([await ready(), (await site.queue.counts()).failed]).toEqual([3, 0]);
   });

@@ -9,6 +9,7 @@ import { isOpen } from './checks/jobs.js';
 import { namesOf, unreadSignals } from './checks/signals.js';
 import { clock, HOST, inVirtualTime, moveTo, runIn, sleep } from './clock.js';
 import { Cluster } from './cluster.js';
+import { auditDeletions } from './deletions.js';
 import { Drill } from './drills/drill.js';
 import { DRILLS } from './drills/index.js';
 import { HANG_MS } from './handlers.js';
@@ -108,6 +109,7 @@ class Simulation {
     if (ledger.isCalm) await audit(ledger, this.#observer.client);
     for (const queue of ledger.queues) await auditHistory(ledger, this.#observer.client, queue);
     await auditStarts(ledger, this.#observer.client);
+    await auditDeletions(ledger, this.#observer.client, this.#servers);
     const endState = endStates && (await this.#endState());
     if (endStates?.has(endState)) return;
     await this.#repair();
@@ -334,11 +336,6 @@ class Simulation {
           jobs.some(isContested)
         )
           continue;
-        // Exception: a broker's flush does not see a job that fails meanwhile, so its steps stay until they expire.
-        const isUnseen = (job: Job) =>
-          job.failures.some(({ at }) => ledger.had(job, /^flush/, at, at)) && job.mayHaveSteps;
-        const isInUnseenTree = ({ ancestry }: Job) => ancestry.some(isUnseen);
-        if (days === 2 && ledger.isBroker && jobs.some(isInUnseenTree)) continue;
         // Exception: a small record stands guard if a message of a child may be left.
         if (days === 2 && value.includes('mayReturn')) continue;
         // So does the outcome of a child whose parent has ended while it was written.

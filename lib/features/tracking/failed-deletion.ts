@@ -1,4 +1,4 @@
-// Deleting a failed job by hand, with the data that other records have of it. Retention does not come here.
+// Deleting a failed job by hand, with the data that other records have of it. A backend's retention does not come here.
 //
 // The failed job is what a second call finds, so its data goes first. A retry can win until the job itself is deleted. That retry
 // needs none of the data, because its message has the arguments.
@@ -88,13 +88,15 @@ export async function deleteFailedJobs(
   // The steps come last, because they take failed children along, which would not be counted.
   const stepDeletions: (() => Promise<void>)[] = [];
   const options: DeletionOptions = { keepsDebts: true, deferSteps: (each) => void stepDeletions.push(each) };
-  let deleted = 0;
+  let [deleted, isEmpty] = [0, true];
   try {
     for (let hasMore = true; hasMore;) {
       for await (const { jobs } of eachPage((start) => backend.listFailed({ ...query, ...start }))) {
+        isEmpty &&= jobs.length === 0;
         const deletions = jobs
           .filter(isSelected)
           .map((job) => deleteFailedJob(backend, tracker, job, options));
+        // After an error, the other deletions must still hand over their steps.
         await Promise.allSettled(deletions);
         const count = (await Promise.all(deletions)).filter(Boolean).length;
         deleted += count;
@@ -106,6 +108,8 @@ export async function deleteFailedJobs(
     while (stepDeletions.length > 0)
       await Promise.all(stepDeletions.splice(-query.limit).map((deleteSteps) => deleteSteps()));
   }
+  // This deletes nothing. Unlike a list, it throws if the server's row security hides the failed jobs.
+  if (isEmpty) await backend.flushFailedBefore?.(new Date(0), queue);
   return deleted;
 }
 

@@ -222,7 +222,7 @@ describe('a member', () => {
     fixture.handler = (_, { label }) => label === 'b' && Promise.reject(new Error('No.'));
     const flow = await queue.flow({ a: job(), b: { job: job('b'), after: ['a'] } }, { group: 'tenant' });
     await runAll();
-    await fixture.admin.failed.flush();
+    await fixture.connection.backend.flushFailed();
     await flow.retry();
     expect(groups).toEqual(['tenant', 'tenant', 'tenant']);
   });

@@ -305,4 +305,26 @@ describeOnEachSite('batches and flows', (servers, backend) => {
     expect(await seen.promise).toMatchObject({ state: 'succeeded', total: 15, succeeded: 15 });
     await expectCallbacks('onFinish', 'onSuccess');
   });
+
+  // RabbitMQ shows 1,000 failed jobs at a time, and the other backends have pages of that size.
+  it.skipIf(backend === 'sqs').for([3, ...(/memory|sqlite/.test(backend) ? [] : [1_010])])(
+    'loses its copies of %i members in a flush',
+    async (size, context) => {
+      const { name, queue, admin, worker } = open(context);
+      const batch = await queue.batch(
+        Array.from({ length: size }, () => job('a')),
+        { queue: name, track: { args: true } },
+      );
+      worker(failing('a'), { concurrency: 50 });
+      await batch.wait();
+      await waitFor('the failed jobs', async () => (await queue.counts(name)).failed === size);
+      expect(await admin.failed.flush({ queue: name })).toBe(size);
+      const details = await Promise.all(batch.ids.map((id) => queue.job(id).details()));
+      expect(details.filter(({ state, args, error }) => state !== 'failed' || args || error)).toEqual([]);
+      expect([await batch.retry(), await batch.status()]).toMatchObject([
+        0,
+        { state: 'failed', failed: size },
+      ]);
+    },
+  );
 });

@@ -295,7 +295,7 @@ it('stores dependents, callbacks and copies in the commits of their records', as
   site.handler = fail;
   await site.runAll();
   site.handler = succeed;
-  await site.admin.failed.flush();
+  await site.servers.jobs.flushFailed();
   const process = site.process(at('store', lose), { keepsStore: true });
   await process.queue.batch(flow.id).retry();
   for (const _ of ['a', 'b']) await process.worker().processNext(1);
@@ -360,7 +360,7 @@ it('does not mistake a delivery whose channel has closed for the retry of its me
   thawed.resolve();
   await stale;
   // Without its failed job, only a copy from the batch can retry the member.
-  await site.admin.failed.flush();
+  await site.servers.jobs.flushFailed();
   site.handler = succeed;
   await batch.retry();
   expect([await site.runAll(), await batch.status()]).toMatchObject([['a', 'a'], { state: 'succeeded' }]);

@@ -124,7 +124,7 @@ function cases(openStore: OpenStore, where: { queue: string; group?: string }): 
     ]);
     await site.failWhileReplaced(new FailJobException('No.'));
     await site.runAll();
-    await site.producer.admin.failed.flush();
+    await site.producer.connection.backend.flushFailed();
     expect(await batch.retry()).toBe(1);
     expect(await site.runAll()).toEqual(['old', 'old', 'member', 'member', 'member']);
   });

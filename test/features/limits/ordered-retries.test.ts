@@ -52,7 +52,7 @@ describe.each(WITH_GROUPS)('the failed jobs of an ordered group on %s', (name) =
 });
 
 describe.each(WITH_GROUPS)('the members of a batch in an ordered group on %s', (name) => {
-  it('keep their order when they are retried after their failed jobs were deleted', async () => {
+  it('keep their order when they are retried after retention has deleted their failed jobs', async () => {
     const { fixture } = await open(name);
     fixture.handler = async (_, { label }) => {
       if (label === 'job 2') await fixture.admin.pauseGroup('default', 'a');
@@ -63,7 +63,7 @@ describe.each(WITH_GROUPS)('the members of a batch in an ordered group on %s', (
     fixture.start();
     await waitFor('the batch', async () => (await batch.status())?.failed === 3);
     await waitFor('the failures', async () => (await fixture.queue.counts('default')).failed === 3);
-    await fixture.admin.failed.flush();
+    await fixture.connection.backend.flushFailed();
     fixture.handler = () => undefined;
     await batch.retry();
     await fixture.admin.resumeGroup('default', 'a');

@@ -340,7 +340,7 @@ it('reports a step of unknown effect whose failure the handler has caught', asyn
 });
 
 it.for(['flush', 'forget'])(
-  'resumes the child of a member that its batch retries after %s()',
+  'deletes the steps and the failed child of a member with %s(), so that its batch runs neither',
   async (how) => {
     const site = await shop();
     site.down.add('ship');
@@ -359,9 +359,31 @@ it.for(['flush', 'forget'])(
       .pass(60)
       .then(() => batch.retry())
       .then(() => site.drain());
-    expect(site.ran).toEqual(['charge', 'ship']);
+    expect([site.ran, (await site.admin.failed.list(site.here)).jobs]).toEqual([['charge'], []]);
+    for (const { id } of jobs) {
+      const job = site.main.queue.job(id);
+      expect(await job.status()).toMatchObject({ state: 'failed', error: null });
+      expect((await job.steps())?.steps ?? []).toEqual([]);
+    }
   },
 );
+
+it('gives a parent the error of a child that was deleted before the parent has read it', async () => {
+  const site = await shop();
+  site.down.add('ship');
+  const childQueue = `${site.name}-children`;
+  const parent = await site.begin((steps, label) =>
+    label === 'child'
+      ? throwing(new RangeError('No stock.'))()
+      : steps.job('ship', new Order('child'), { queue: childQueue }).catch((error) => error.cause.message),
+  );
+  await site.main.worker({ queues: [childQueue] }).processNext(1);
+  const child = site.main.queue.job(await childOf(parent));
+  expect(await site.admin.failed.forget(child.id)).toBe(true);
+  expect(await child.status()).toMatchObject({ state: 'failed', error: null });
+  await site.drain();
+  expect(await parent.result()).toBe('No stock.');
+});
 
 it('ends a cancelled job that a worker claims while the caller of cancel() ends it', async () => {
   const site = await shop();

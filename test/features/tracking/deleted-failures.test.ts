@@ -1,5 +1,5 @@
 // @module-tag no-server
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { FailJobException, JobFailedException, type StateWrite } from '../../../lib/contract/index.js';
 import { deleteFailedJob, Tracker } from '../../../lib/features/tracking/index.js';
 import { open } from '../../support/batch-fixture.js';
@@ -92,6 +92,18 @@ describe.for<[string, (site: Site, id: string) => Promise<unknown>]>([
     expect((await flow.failed()).members).toMatchObject([{ id: flow.ids.bad, node: 'bad' }]);
     expect((await site.admin.batches.nodes(flow.id))?.nodes[1]).toMatchObject({ state: 'failed' });
   });
+});
+
+it('does not restart the retention of the status', async () => {
+  const site = await openSite();
+  const id = await site.queue.push(job(), { track: { retentionSeconds: 600 } });
+  await site.runAll();
+  vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 400_000 });
+  onTestFinished(() => void vi.useRealTimers());
+  await site.admin.failed.forget(id);
+  expect(await site.queue.job(id).status()).not.toBeNull();
+  await site.skip(201_000);
+  expect(await site.queue.job(id).status()).toBeNull();
 });
 
 it('retries the other members of a batch', async () => {

@@ -30,7 +30,7 @@ export const GUARANTEES = {
   'Nothing is stranded':
     'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt not-repaired',
   'Replies are true':
-    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored remove-ignored clear-ignored pause-ignored reschedule-ignored update-ignored unschedule-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
+    'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored deleted-job-runs deleted-data-kept remove-ignored clear-ignored pause-ignored reschedule-ignored update-ignored unschedule-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
   'One owner of a key':
     'overlap older-after-newer replaced-job-runs duplicate-accepted key-not-freed joined-dead-job holder-not-found burst-split',
   'A finished step stays finished':

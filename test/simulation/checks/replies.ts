@@ -103,6 +103,7 @@ const IS_IGNORED: Record<string, Check> = {
     action.reply >= ledger.jobs.filter((each) => each.push === job.push && each.hasEverFailed).length &&
     job.isMember &&
     !job.key &&
+    !ledger.had(job, /^(forget|flush)$/, 0, action.endedAt) &&
     isStillFailed(ledger, job, action),
 };
 

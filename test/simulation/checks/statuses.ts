@@ -96,8 +96,11 @@ const IS_WRONG: Record<string, (ledger: Ledger, job: Job, action: Action) => unk
     const isReachable = !ledger.isBroker || job.key;
     return isWaiting && isReachable && !job.previous && !mayBeRemoved(ledger, job, endedAt);
   },
-  result: (_, job, { reply, message }) =>
-    reply === 'JobFailedException' && !job.mayHaveSteps && !message.includes('Planned.'),
+  result: (ledger, job, { reply, message, endedAt }) =>
+    reply === 'JobFailedException' &&
+    !job.mayHaveSteps &&
+    !message.includes('Planned.') &&
+    !ledger.had(job, /^(forget|flush)$/, 0, endedAt),
   find(ledger, { key }, { at, endedAt, reply }) {
     const jobs = ledger.jobs.filter((job) => job.key === key && job.push.at <= endedAt);
     if (reply) return !jobs.some(({ id }) => id === reply);

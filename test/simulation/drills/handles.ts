@@ -51,12 +51,6 @@ export async function flowViews(drill: Drill) {
     [flow.id],
   );
 
-  if (drill.chance(0.7))
-    drill.expect(
-      'The deletion of the failed job',
-      await admin.failed.forget(flow.ids.check, { queue: 'default' }),
-      true,
-    );
   drill.expect('The retried members', await flow.retry(), 1);
   await drill.expectSoon('The flow after its retry', async () => (await flow.status()).state, 'succeeded');
   drill.expect('The jobs that have run', drill.labels, ['check', 'check', 'load', 'send', 'tidy']);

@@ -395,14 +395,14 @@ const BATCHES: Record<string, State> = {
   failedMember: {
     work: many('batch', [job(TRACK, FAILS)]),
     is: 'failed',
-    operations: 'run+retryBatch retry forget+retryBatch',
+    operations: 'run+retryBatch retry forget+retryBatch retryBatch+forget flush+retry',
   },
   failedUntrackedMember: {
     work: many('batch', [job({}, { does: ['fail', 'fail'] }), named('other')]),
     is: 'failed',
-    operations: 'run+retry retryBatch+retryBatch',
+    operations: 'run+retry retryBatch+retryBatch run+forget forget+retryBatch',
   },
-  flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch' },
+  flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch flush+retryBatch' },
   /** After its retry, the member is still at work when a timer repairs the report of its failure. */
   failedLongMember: {
     work: many('flow', [
