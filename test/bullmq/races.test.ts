@@ -1,5 +1,5 @@
-import { expect, test, vi } from 'vitest';
-import { ConnectionFailed, OutcomeUnknown } from '../../lib/index.js';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { ConnectionFailed, connectQueue, OutcomeUnknown } from '../../lib/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred, waitFor } from '../support/eventually.js';
 import { firedBy } from '../support/feature-fixture.js';
@@ -259,5 +259,22 @@ test(
       await Promise.all([events.close(), worker.close(true)]);
       expect(seen).toHaveLength(1);
     }
+  },
+);
+
+test.for([{}, { removeOnComplete: true }])(
+  'failed.flush() deletes the log of a job with %j',
+  { tags: ['no-server'] },
+  async (options) => {
+    const process = (await openServer())();
+    const queue = process.queue();
+    const { id } = await queue.add('a', {}, options);
+    const processor = (each) => each.log('private').then(() => Promise.reject(new Error('private')));
+    await ended(process.worker(processor), 1);
+    expect((await queue.getJobLogs(id)).logs).toEqual(['private']);
+    const client = await connectQueue(process.connection);
+    onTestFinished(() => client.close());
+    expect(await client.admin.failed.flush()).toBe(1);
+    expect(JSON.stringify([await queue.getJobLogs(id), await queue.getJob(id)])).not.toContain('private');
   },
 );

@@ -135,15 +135,16 @@ export const SAME_WORK: Record<string, Scenario> = {
     for (const id of [waiting, ...jobs.map((job) => job.id)]) await queue.job(id).status();
   },
 
-  async 'retrying and forgetting a failed job'({ admin }) {
+  async 'retrying and forgetting a failed job'({ queue: { connection }, admin }) {
     const { jobs } = await admin.failed.list({ queue: 'default', limit: 2 });
     await admin.failed.retry(jobs[0].id);
     await admin.failed.forget(jobs[1].id);
     const [plain] = (await admin.failed.list({ queue: 'plain', limit: 1 })).jobs;
     await admin.failed.retry(plain.id);
     for (const queue of ['plain', 'tracked']) await admin.failed.retryAll({ queue });
-    await admin.failed.flush({ queue: 'tenants' });
-    await admin.failed.flush({ queue: 'ordered', olderThanSeconds: 1 });
+    // These are the flushes of a connection without a state store. Any other deletes each job as `forget()` does.
+    await connection.backend.flushFailed('tenants');
+    await connection.backend.flushFailedBefore(new Date(Date.now() - 1_000), 'ordered');
   },
 
   async 'progress, logs and leases'({ site, queue }) {

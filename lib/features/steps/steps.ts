@@ -235,8 +235,10 @@ export class Steps implements Feature, StepHooks {
 
   async afterDelete(id: string, parent: string | undefined, keepsDebts: boolean): Promise<void> {
     const { value: stopped } = await this.stopped.unlist(id);
+    const owes = stopped?.job !== undefined;
+    if (owes && keepsDebts) return;
     // A debt is given up, unless it holds up a parent.
-    if ((stopped?.job && keepsDebts) || (await this.stopped.isNeeded(parent, undefined))) return;
+    if (await this.stopped.isNeeded(parent, undefined)) return;
     // The failed descendants leave the failed jobs too.
     const descendants = await this.children.treesOf((await this.parking.readJournal(id)).dependents);
     await mapChildren(descendants, (each) => this.tracker.records.deleteData(each.id));

@@ -29,6 +29,16 @@ export const sweepMutants: SourceMutants = {
     'batch-stranded',
     '^failedUntrackedMember/retryBatch',
   ),
+  'a deleted job keeps its data in its status': mutant(
+    ['tracking/failed-deletion', 'body.track && records.deleteData(id, isDeleted),', ''],
+    'deleted-data-kept',
+    '^failedMember/forget',
+  ),
+  'a batch keeps its copy of a deleted member': mutant(
+    ['tracking/failed-deletion', 'await batches.deleteCopies(body, isDeleted);', ''],
+    'deleted-job-runs',
+    '^failedMember/forget',
+  ),
   'a retried parent restarts while its child owes an undo': mutant(
     ['steps/rounds', 'if (debtor) {', 'if (false) {'],
     'round-before-undo',

@@ -370,7 +370,6 @@ it.for(['flush', 'forget'])(
 
 it('gives a parent the error of a child that was deleted before the parent has read it', async () => {
   const site = await shop();
-  site.down.add('ship');
   const childQueue = `${site.name}-children`;
   const parent = await site.begin((steps, label) =>
     label === 'child'
@@ -378,7 +377,7 @@ it('gives a parent the error of a child that was deleted before the parent has r
       : steps.job('ship', new Order('child'), { queue: childQueue }).catch((error) => error.cause.message),
   );
   await site.main.worker({ queues: [childQueue] }).processNext(1);
-  const child = site.main.queue.job(await childOf(parent));
+  const child = site.main.queue.job((await parent.steps()).steps[0].childId);
   expect(await site.admin.failed.forget(child.id)).toBe(true);
   expect(await child.status()).toMatchObject({ state: 'failed', error: null });
   await site.drain();

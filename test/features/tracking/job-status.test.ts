@@ -89,6 +89,7 @@ describe('the status', () => {
       (_, view) => deliver(view, {}, completed),
       { running: 'waiting forgetting settling failed retryable dequeuing cancelled', undoing: 'undoing' },
     ],
+    ['withoutData', status.withoutData, { settling: 'settling', failed: 'failed', retryable: 'retryable' }],
     ['failureSettled', status.failureSettled, { failed: 'settling failed' }],
     ['retryAnnounced', (record) => status.retryAnnounced(record, 5), { retryable: 'settling failed' }],
     ['retryAnnounced, for an earlier failure', (record) => status.retryAnnounced(record, 4), {}],
