@@ -14,6 +14,7 @@ import {
   type StoredJob,
 } from '../../lib/contract/index.js';
 import { idOf, newJob, SETTLEMENTS } from '../support/backends/jobs.js';
+import { waitFor } from '../support/eventually.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
 import { Random } from '../support/random.js';
 
@@ -32,7 +33,7 @@ const idsIn = async (scan: JobScan): Promise<Set<string>> => new Set(idsOf((awai
 
 describeOnEachSite(
   'scanning and removing many jobs',
-  (servers) => {
+  (servers, name) => {
     let backend: Backend;
     let queue: string;
 
@@ -97,6 +98,21 @@ describeOnEachSite(
       await backend.retryFailed(failed!.id);
       const pushed = await store(1, () => ({ queue: `${queue}-new` }));
       expect([...(await idsIn(scan))]).toEqual(expect.arrayContaining(idsOf([followUp, failed!, ...pushed])));
+    });
+
+    // The servers read the last seconds again, so this waits for their clocks.
+    it.skipIf(name === 'sqlite')('leaves the old ready jobs out of a catch-up', async () => {
+      const shapes: Shape[] = [{}, { mentions: 'track' }, { priority: 1 }, { priority: -1 }, { group: 'a' }];
+      await store(50, (index) => shapes[index % shapes.length]!);
+      const scan = backend.scanJobs([queue]);
+      expect((await idsIn(scan)).size).toBe(50);
+      await waitFor('an empty catch-up', async () => (await idsIn(scan)).size === 0);
+      const [item] = await backend.reserve([queue], 1);
+      const pushed = await store(shapes.length, (index) => shapes[index]!);
+      await backend.settle([SETTLEMENTS.release(item!.receipt)]);
+      // Only Redis can miss a job that moves.
+      const moved = name.startsWith('redis') ? [idOf(item!)] : [];
+      expect(await idsIn(scan)).toEqual(new Set([...idsOf(pushed), ...moved]));
     });
 
     it('bounds its pages by bytes', async () => {
@@ -191,15 +207,15 @@ describeOnEachSite(
       const state = backend.stateStore();
       const names = ['a', 'b', 'c', 'd', 'e'];
       await state.write(
-        names.map((name) => ({ kind: queue, name, ifVersion: null, put: { version: '1', value: name } })),
+        names.map((value) => ({ kind: queue, name: value, ifVersion: null, put: { version: '1', value } })),
       );
       const found = new Set<string>();
       for (const scan of await state.scans()) {
         for (let cursor: string | undefined, isDone = false; !isDone;) {
           const page = await scan({ limit: 2, cursor });
-          for (const { kind, name, value } of page.records.filter((record) => record.kind === queue)) {
+          for (const { kind, value } of page.records.filter((record) => record.kind === queue)) {
             found.add(value);
-            await state.write([{ kind, name, ifVersion: '1', put: null }]);
+            await state.write([{ kind, name: value, ifVersion: '1', put: null }]);
           }
           [cursor, isDone] = [page.cursor ?? undefined, page.cursor === null];
         }

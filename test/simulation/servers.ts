@@ -21,7 +21,8 @@ const BROKER = Object.fromEntries(
     .split(' ')
     .map((name) => [name, false]),
 );
-const NOT_ON_BROKER = /^(findByKey|listJobs|(find|remove|promote|reschedule)Job|limitControls)$/;
+const NOT_ON_BROKER =
+  /^(findByKey|(list|scan|remove)Jobs|(find|remove|promote|reschedule)Job|limitControls)$/;
 /** These report an error once for each entry. Other methods throw it. */
 const OUTCOMES = { store: failedWrite, write: failedWrite, settle: failedSettlement };
 /** The methods of a backend's `outcomes`, and the names of their requests. */
@@ -35,7 +36,7 @@ const OUTCOME_REQUESTS = {
   remove: 'removeOutcomes',
 };
 const POLLS = /^(reserve|waitForWork|claimDue|connect|checkPermissions)$/;
-const READS = /^(read|lookUp|list|find|count|queues)/;
+const READS = /^(read|lookUp|list|find|count|queues|scans)/;
 const ENVELOPE = /"id":"(\w{32})"[^{}]*"args":\{"data":(\{[^}]*\})/g;
 const RECORD = /"kind":"([^"]+)","name":"([^"]+)"/g;
 
@@ -143,6 +144,18 @@ export class Servers {
         return [method, (...args) => this.#call(process, server, owner, name, args)];
       });
       remote.outcomes = Object.fromEntries(requests);
+    }
+    if (remote.scanJobs && process !== HOST) {
+      remote.scanJobs = (queues) => {
+        const scan = target.scanJobs(queues);
+        const owner = { listScanned: () => Array.fromAsync(scan.pages()) };
+        const request = () => this.#call(process, server, owner, 'listScanned', []);
+        return {
+          async *pages() {
+            yield* await request();
+          },
+        };
+      };
     }
     if (remote.limitControls && process !== HOST) {
       const controls = target.limitControls();

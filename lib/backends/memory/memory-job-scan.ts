@@ -13,9 +13,10 @@ export function scanEntries(entries: () => readonly MemoryEntry[], clock: () => 
       const lastSeq = fresh.reduce((last, { seq }) => Math.max(last, seq), scannedSeq);
       const jobs = fresh.map((entry) => storedJob(entry, now));
       const sizeOf = ({ body }: StoredJob): number => body.length;
-      for (const page of inParts(jobs, { maxCount: SCAN_PAGE_JOBS, maxSize: SCAN_PAGE_BYTES, sizeOf })) {
+      const pages = inParts(jobs, { maxCount: SCAN_PAGE_JOBS, maxSize: SCAN_PAGE_BYTES, sizeOf });
+      for (const [index, page] of pages.entries()) {
+        if (index > 0) await nextEventLoopTurn();
         yield page;
-        await nextEventLoopTurn();
       }
       scannedSeq = lastSeq;
     },

@@ -50,6 +50,11 @@ describe.runIf(isTested('redis'))('a user with the permissions that docs/backend
       'the subscriber',
       async () => Number(((await client.pubsub('NUMSUB', 'kinetis_queue:hints')) as unknown[])[1]) === 1,
     );
+    const more = Array.from({ length: 60 }, () => newJob());
+    await backend.store(more);
+    expect((await Array.fromAsync(backend.scanJobs(null).pages())).flat()).toHaveLength(62);
+    const ids = more.map(({ id }) => id);
+    expect(await backend.removeJobs('mail', ids)).toHaveLength(60);
     expect(await backend.clear('mail')).toBe(2);
     const elsewhere = await openRedis({ url, prefix: 'elsewhere' });
     await expect(elsewhere.reserve(['mail'], 1)).rejects.toThrow('NOPERM');

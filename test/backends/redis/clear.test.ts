@@ -27,6 +27,40 @@ describe.runIf(isTested('redis'))('a clear of thousands of jobs with unique keys
   });
 });
 
+describe.runIf(isTested('redis'))('a removal of jobs from a backlog', () => {
+  async function backlog() {
+    const { prefix, client } = newPrefix();
+    const { backend, recordScripts } = await openRecordedRedis(prefix);
+    const jobs = Array.from({ length: JOBS }, () => newJob());
+    await backend.store(jobs);
+    return { backend, recordScripts, client, key: `${prefix}:{mail}`, jobs };
+  }
+
+  it('leaves the others in their list if there are few, and leaves no flags', async () => {
+    const { backend, client, key, jobs } = await backlog();
+    const ids = [0, 2_500, JOBS - 1].map((index) => jobs[index]!.id);
+    expect(await backend.removeJobs('mail', [...ids, 'unknown'])).toEqual(ids.toReversed());
+    expect(await keysOf(client, key)).toEqual([`${key}:pending`]);
+  });
+
+  it('does not act on the flags of a caller that crashed', async () => {
+    const { backend, client, key, jobs } = await backlog();
+    await client.hset(`${key}:locators`, `?${jobs[7]!.id}`, 'token');
+    expect(await backend.removeJobs('mail', [jobs[0]!.id])).toEqual([jobs[0]!.id]);
+    expect(await backend.count('mail')).toMatchObject({ ready: JOBS - 1 });
+  });
+
+  it('makes a batch member cheap to remove by its id', async () => {
+    const { backend, recordScripts, jobs } = await backlog();
+    const job = newJob({ args: { batch: '' } });
+    await backend.store([{ ...job, header: { ...job.header, v: 2 } }, ...jobs.map(() => newJob())]);
+    expect(await backend.removeJobs('mail', [job.id])).toEqual([]);
+    const ran = recordScripts();
+    expect(await backend.removeJob('mail', job.id)).toBe(true);
+    expect(ran()).toHaveLength(1);
+  });
+});
+
 describe.runIf(isTested('redis'))('a filtered clear of one group', () => {
   const jobsOf = (group: string, length: number, delaySeconds = 0): NewJob[] =>
     Array.from({ length }, () => ({ ...newJob({ delaySeconds }), group }));

@@ -1,6 +1,14 @@
 import { MYSQL_STATEMENTS } from '../../../../lib/backends/sql/mysql-statements.generated.js';
 import { type Backlog, MOST_ROWS } from './backlog.js';
-import { HELD, OUTCOME_PLANS, type PlanValue, type PlanValues, RANGE, VALUES } from './plan-values.js';
+import {
+  HELD,
+  OUTCOME_PLANS,
+  type PlanValue,
+  type PlanValues,
+  RANGE,
+  SCAN_PLANS,
+  VALUES,
+} from './plan-values.js';
 
 type StatementName = keyof typeof MYSQL_STATEMENTS;
 
@@ -65,6 +73,7 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   unstoreFenced: { seqs: HELD },
   rescheduleJob: {},
   scan: { ...RANGE, limit: 1_000 },
+  ...SCAN_PLANS,
   bodies: { seqs: HELD },
   clearGiven: { seqs: HELD },
   ...OUTCOME_PLANS,

@@ -32,6 +32,13 @@ export const OUTCOME_PLANS = {
   mark: { seqs: HELD },
 };
 
+/** The statements that read all jobs of some queues, on every server. */
+export const SCAN_PLANS = {
+  scanRange: { before: 39_000, limit: 1_000, knownSeq: 0, knownAt: 0 },
+  scanJobs: { first: 38_000, last: 38_999, isAll: 0, texts: ['q1'], inlineBytes: 2_000 },
+  scanGivenJobs: { inlineBytes: 2_000 },
+};
+
 /** What statements of every dialect take, in batches as large as the backend makes them. */
 export const VALUES: PlanValues = {
   queue: 'q1',

@@ -12,6 +12,7 @@ import {
   type PlanValue,
   type PlanValues,
   RANGE,
+  SCAN_PLANS,
   VALUES,
 } from './plan-values.js';
 
@@ -98,6 +99,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   findByKeys: { texts: ['key77773', 'key77774'] },
   rescheduleJob: {},
   scan: { ...RANGE, limit: 1_000 },
+  ...SCAN_PLANS,
   bodies: { seqs: HELD },
   clearGiven: { seqs: HELD },
   ...OUTCOME_PLANS,
