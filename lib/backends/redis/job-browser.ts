@@ -39,9 +39,7 @@ const MOST_SCANS_FOR_KEY = 5;
 type Pages = (Buffer | null)[][];
 
 /** The result of scripts/find-job.lua. */
-export type Found =
-  | number
-  | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer, token?: Buffer];
+type Found = number | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer, token?: Buffer];
 
 /**
  * The cursor is an offset, so a job that moves between two pages may be listed twice or missed. Among ready jobs, it has a

@@ -1,11 +1,20 @@
 import { type JobScan, SCAN_PAGE_BYTES, SCAN_PAGE_JOBS, type StoredJob } from '../../contract/index.js';
 import type { Argument } from './connection.js';
-import { type Found, jobOf, storedJobOf } from './job-browser.js';
+import { storedJobOf } from './job-browser.js';
 import type { Keyspace } from './keyspace.js';
 import { translated } from './server-errors.js';
 
+/** The server does nothing else while a script runs. */
+const VALUES_PER_SCRIPT = SCAN_PAGE_JOBS / 2;
+
 /** The result of scripts/scan-jobs.lua. */
-type Reply = [jobs: (Buffer | Found)[], mark: Buffer, ...cursor: Argument[]];
+type Reply = [
+  members: Buffer[],
+  states: Buffer,
+  bodies: [index: number, body: Buffer][],
+  mark: Buffer,
+  ...cursor: Argument[],
+];
 
 /** Reads one queue after another. scripts/scan-jobs.lua explains why no job is missed. */
 export class RedisJobScan implements JobScan {
@@ -28,16 +37,26 @@ export class RedisJobScan implements JobScan {
     let cursor: Argument[] = [];
     let firstMark: string | undefined;
     do {
-      const args = [SCAN_PAGE_JOBS, SCAN_PAGE_BYTES, this.#marks.get(queue) ?? '', ...cursor];
+      const args = [VALUES_PER_SCRIPT, SCAN_PAGE_BYTES, this.#marks.get(queue) ?? '', ...cursor];
       const reply = this.#keyspace.run<Reply>('scanJobs', queue, args);
-      const [found, mark, ...next] = await translated('browse()', reply);
+      const [members, states, bodies, mark, ...next] = await translated('browse()', reply);
       firstMark ??= String(mark);
       cursor = next;
-      const jobs = found.flatMap((each) =>
-        Buffer.isBuffer(each) ? storedJobOf(queue, 'ready', each, null, null) : (jobOf(queue, each) ?? []),
-      );
-      if (jobs.length > 0) yield jobs;
+      if (members.length > 0) yield jobsOf(queue, members, String(states).split(' '), new Map(bodies));
     } while (cursor.length > 0);
     this.#marks.set(queue, firstMark);
   }
+}
+
+function jobsOf(
+  queue: string,
+  members: Buffer[],
+  states: string[],
+  bodies: Map<number, Buffer>,
+): StoredJob[] {
+  return members.map((member, index) => {
+    const text = states[index] ?? '';
+    const state = text === '' ? 'ready' : text.startsWith('d') ? 'delayed' : 'reserved';
+    return storedJobOf(queue, state, member, text.slice(1), bodies.get(index));
+  });
 }

@@ -9,7 +9,8 @@
 run_when_full()
 local name, state, group = ARGV[1], ARGV[2], ARGV[4]
 local token, flags_left = string.match(ARGV[6], '^(%S+) (%d+)$')
-local BATCH = token and 400 or 1000
+local BATCH = token and 300 or 1000
+local ID = '^q1' .. string.rep('|[^|]*', 9) .. '|([^|]*)'
 local removed, removed_ids, spared = 0, {}, {}
 
 -- Returns the digits up to the second as one number, and the milliseconds.
@@ -39,8 +40,14 @@ local function count_removed(job)
   if token then removed_ids[removed] = job[10] end
 end
 
+-- With a token, only the flagged jobs are worth reading.
+local function read_candidate(member)
+  if token and redis.call('HGET', LOCATORS, '?' .. (string.match(member, ID) or '')) ~= token then return nil end
+  return read(member)
+end
+
 local function matches(job)
-  if token then return job and redis.call('HGET', LOCATORS, '?' .. job[10]) == token end
+  if token then return job ~= nil end
   if not before_seconds then return true end
   if not job then return false end
   local seconds, millis = parse_time(pushed_at(body_of(job)))
@@ -66,7 +73,7 @@ local function clear_sorted(key)
   for i, value in ipairs(last < first and {} or redis.call('ZRANGE', key, first, last)) do
     if i > BATCH or bytes > MOST_BYTES then return redis.call('ZSCORE', key, value), value end
     local is_in_scope = group == '' or group_of(value) == group
-    local job = is_in_scope and read(is_grouped and member_of(value) or value)
+    local job = is_in_scope and read_candidate(is_grouped and member_of(value) or value)
     local is_match = is_in_scope and matches(job)
     if is_match and spare(job) then
       locate(job, name, redis.call('ZSCORE', key, value), value, true)
@@ -78,6 +85,9 @@ local function clear_sorted(key)
   end
 end
 
+-- A script stops once LREM has passed this many jobs.
+local MOST_PASSED = 20000
+
 -- Whether to take a flagged job out of the list where it is. LREM passes a job in a small part of the time that moving it takes.
 local function is_cheaper_alone(job, newer, older)
   return token and flags_left * math.min(newer, older) <= 20 * older and not may_have_records(job)
@@ -88,16 +98,17 @@ end
 local function search_list(unread)
   unread = math.min(unread, PENDING_SIZE)
   if unread == 0 then return end
+  local passed = 0
   for _, member in ipairs(redis.call('LRANGE', PENDING, -unread, math.min(BATCH - unread - 1, -1))) do
-    if bytes > MOST_BYTES then break end
-    local job, newer = read(member), PENDING_SIZE - unread
+    if bytes > MOST_BYTES or passed > MOST_PASSED then break end
+    local job, newer = read_candidate(member), PENDING_SIZE - removed - unread
     unread = unread - 1
     if matches(job) then
       if not is_cheaper_alone(job, newer, unread) then return 'trim', unread + 1 end
       redis.call('LREM', PENDING, newer < unread and 1 or -1, member)
       free(job)
       count_removed(job)
-      break
+      passed = passed + math.min(newer, unread)
     end
   end
   if unread > 0 then return 'search', unread end
@@ -110,7 +121,7 @@ local function trim_list(left)
   local members, taken, matched = redis.call('LRANGE', PENDING, -math.min(left, BATCH), -1), 0, {}
   while taken < #members and bytes <= MOST_BYTES do
     local member = members[#members - taken]
-    local job = read(member)
+    local job = read_candidate(member)
     local is_match = matches(job)
     if is_match and not spare(job) then
       matched[#matched + 1] = job
