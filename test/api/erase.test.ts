@@ -226,7 +226,7 @@ describe('erase()', () => {
     const { queue, admin, start, parks, undos, traces } = await open();
     const worker = await start();
     const id = await queue.push(
-      new Saga({ text: 'acme:step', then: 'wait', undo: 'works', child: task().data }),
+      new Saga({ text: 'acme:step', next: 'wait', undo: 'works', child: task().data }),
       ACME,
     );
     await parks(id);
@@ -245,7 +245,7 @@ describe('erase()', () => {
   it('never drops an undo that has failed', async () => {
     const { queue, admin, start, failure, traces } = await open();
     await start();
-    const id = await queue.push(new Saga({ text: 'acme:step', then: 'fail', undo: 'fails' }), ACME);
+    const id = await queue.push(new Saga({ text: 'acme:step', next: 'fail', undo: 'fails' }), ACME);
     await failure(id);
     await waitFor('the debt', async () => (await admin.steps.owing()).jobs.length > 0);
     expect(reasonsIn(await admin.erase(ACME))).toEqual({ [id]: 'undo-failed' });
@@ -258,7 +258,7 @@ describe('erase()', () => {
   it('erases the children of a job, although they do not match', async () => {
     const { queue, admin, start, traces } = await open({ track: { args: true } });
     await start();
-    await queue.job(await queue.push(new Saga({ text: 'a', then: 'end', child: task().data }))).result();
+    await queue.job(await queue.push(new Saga({ text: 'a', next: 'end', child: task().data }))).result();
     expect(await admin.erase({ name: 'saga' })).toEqual({ erased: 2, remaining: [] });
     expect(await traces()).toEqual([]);
   });
@@ -267,7 +267,7 @@ describe('erase()', () => {
     const { queue, admin, start, parks, store } = await open();
     await start();
     const parent = queue.job(
-      await queue.push(new Saga({ text: 'globex', then: 'wait', child: task().data })),
+      await queue.push(new Saga({ text: 'globex', next: 'wait', child: task().data })),
     );
     await parks(parent.id);
     expect(await admin.erase({ name: 'task' })).toMatchObject({

@@ -8,6 +8,7 @@ import {
   type QueueBackend,
   QueueNotAdministrableException,
 } from '../../lib/index.js';
+import { openProcess, STORES, Task } from '../support/erasure.js';
 import { waitFor } from '../support/eventually.js';
 import { type FeatureFixtureOptions, memoryServers, type Servers } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
@@ -230,6 +231,19 @@ describe('searchAll()', { tags: ['no-server'] }, () => {
     expect(onIncomplete).toHaveBeenCalledOnce();
     expect(await all(admin.searchAll({ ...filter, ...remedy }))).toEqual(ids);
   });
+});
+
+it('searchAll() finds the history of an emptied queue that no class names', async () => {
+  const store = await STORES.memory();
+  const { queue, start } = await openProcess(store, { track: true });
+  const worker = await start({ queues: ['plain', 'keyed'] });
+  const ids = [
+    await queue.push(new Task({ text: 'a' }), { queue: 'plain' }),
+    await queue.push(new Task({ text: 'b' }), { queue: 'keyed', uniqueKey: 'b' }),
+  ];
+  await Promise.all(ids.map((id) => queue.job(id).result()));
+  await worker.stop();
+  expect((await all((await openProcess(store)).admin.searchAll({}))).toSorted()).toEqual(ids.toSorted());
 });
 
 describeOnEachSite('a filter', (servers, backend) => {

@@ -128,10 +128,10 @@ export interface Order {
 
 export const Task = defineJob<Order>('task', { queue: 'work', maxAttempts: 1 });
 export const Secret = defineJob<Order>('secret', { queue: 'work', maxAttempts: 1, sensitive: ['text'] });
-/** Runs a step and a child, and then does what `then` says. */
+/** Runs a step and a child, and then does what `next` says. */
 export const Saga = defineJob<{
   text: string;
-  then: 'end' | 'wait' | 'fail';
+  next: 'end' | 'wait' | 'fail';
   undo?: 'works' | 'fails';
   child?: Order;
 }>('saga', { queue: 'work', steps: true, maxAttempts: 1 });
@@ -165,7 +165,7 @@ export async function openProcess(store, features = {}, intercept?: Interceptor)
     return work(job);
   });
   client.handle(Secret, work);
-  client.handle(Saga, async ({ data: { text, then, undo, child } }, { steps }) => {
+  client.handle(Saga, async ({ data: { text, next, undo, child } }, { steps }) => {
     const undoStep = (value) => {
       if (undo === 'fails') throw new FailJobException(`${text} cannot be undone`);
       undos.push(value);
@@ -176,8 +176,8 @@ export async function openProcess(store, features = {}, intercept?: Interceptor)
       undo ? { undo: undoStep } : {},
     );
     if (child) await steps.job('child', new Task(child));
-    if (then === 'wait') await steps.waitFor('approval');
-    if (then === 'fail') throw new FailJobException(`${text} has failed`);
+    if (next === 'wait') await steps.waitFor('approval');
+    if (next === 'fail') throw new FailJobException(`${text} has failed`);
     return text;
   });
   onTestFinished(() => {
@@ -223,10 +223,10 @@ export async function plantEverywhere(process: Process, tenant: string): Promise
   const { queue, schedules, failure, parks, reaches } = process;
   const metadata = { tenant };
   const task = (place, act?) => new Task({ text: `${tenant}:${place}`, ...(act && { act }) });
-  const saga = (place, then, child?) =>
+  const saga = (place, next, child?) =>
     new Saga({
       text: `${tenant}:${place}`,
-      then,
+      next,
       ...(child && { child: task(`${place}-child`, child.act).data }),
     });
   const entry = (job, more = {}) => ({ job, metadata, ...more });
