@@ -1,14 +1,9 @@
 // What a status keeps for `admin.rerun()`, besides the arguments, the group and the metadata that it displays.
-import type { JobBody, StoredArguments } from '../../contract/index.js';
+import type { JobBody } from '../../contract/index.js';
 import type { JobRecord } from './job-record.js';
 
 /** The entries of a job's metadata that tie it to the trace of its push. */
 export const TRACE_KEYS: readonly string[] = ['traceparent', 'tracestate', 'baggage', 'sentry-trace'];
-
-export interface CopyFacts extends Pick<StoredArguments, 'undefinedArgs'> {
-  /** The job has metadata that its status lacks. */
-  readonly lacksMetadata?: true | undefined;
-}
 
 /** Most jobs have no such facts. A job of the BullMQ classes is never copied. */
 export function withCopyFacts(record: JobRecord, body: JobBody | undefined): JobRecord {

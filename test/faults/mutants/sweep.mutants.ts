@@ -39,6 +39,11 @@ export const sweepMutants: SourceMutants = {
     'deleted-job-runs',
     '^failedMember/forget',
   ),
+  'a rerun leaves the old arguments in the copy of its batch': mutant(
+    ['batches/member-arguments', '(stored ? withArgumentsOf(job, stored) : undefined)', 'undefined'],
+    'wrong-options',
+    '^failedUntrackedMember/rerun',
+  ),
   'a retried parent restarts while its child owes an undo': mutant(
     ['steps/rounds', 'if (debtor) {', 'if (false) {'],
     'round-before-undo',
