@@ -1,9 +1,11 @@
 import { describe, expect, it } from 'vitest';
+import { freezingAt, READS } from '../support/crash-points.js';
 import {
   eraseAll,
   linesWith,
   openProcess,
   placesOf,
+  PLACES,
   plantEverywhere,
   STORES,
   Task,
@@ -15,14 +17,20 @@ import { isTested } from '../support/servers.js';
 const ACME = { metadata: { tenant: 'acme' } };
 
 describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %s', (name) => {
-  it('leaves nothing of one tenant, and everything of the other', async () => {
+  async function planted() {
     const store = await STORES[name]();
     const process = await openProcess(store, { monitoring: true });
     const worker = await process.start();
     await Promise.all([plantEverywhere(process, 'acme'), plantEverywhere(process, 'globex')]);
     await worker.stop();
-    const [before, others] = [await placesOf(store, 'acme'), await placesOf(store, 'globex')];
+    return { store, process, others: await placesOf(store, 'globex') };
+  }
+
+  it('leaves nothing of one tenant, and everything of the other', async () => {
+    const { store, process, others } = await planted();
+    const before = await placesOf(store, 'acme');
     const runs = process.runs.length;
+    expect(before).toEqual(PLACES.map((place) => `acme:${place}`));
 
     const expected = await process.admin.erase(ACME, { dryRun: true });
     expect(await placesOf(store, 'acme')).toEqual(before);
@@ -37,6 +45,26 @@ describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %
     );
     expect(process.runs.slice(runs).filter((text) => text.includes('acme'))).toEqual([]);
     expect(await linesWith(store, 'acme')).toEqual([]);
+  });
+
+  it('leaves nothing although one call after another is killed', async () => {
+    const { store, process, others } = await planted();
+    const random = new Random(7);
+    let kills = 0;
+    for (let hasEnded = false; !hasEnded;) {
+      let writesLeft = Infinity;
+      const { intercept, frozen } = freezingAt((call) => !READS.test(call) && (writesLeft -= 1) === 0);
+      const doomed = await openProcess(store, {}, intercept);
+      writesLeft = 8 * kills + random.integer(1, 8);
+      hasEnded = await Promise.race([doomed.admin.erase(ACME).then(() => true), frozen.then(() => false)]);
+      if (!hasEnded) kills += 1;
+    }
+
+    await eraseAll(process, ACME);
+
+    expect(kills).toBeGreaterThan(3);
+    expect(await linesWith(store, 'acme')).toEqual([]);
+    expect(await placesOf(store, 'globex')).toEqual(others);
   });
 
   it('leaves nothing while ten workers run, retry and chain its jobs', async () => {

@@ -10,7 +10,7 @@ export interface CrashPoint {
 }
 
 /** These calls change nothing, so a crash at one of them is the same as a crash at the next call. */
-const READS = /^(connect|count|waitForWork|find.*|list.*|state\.(connect|read|list|count))$/;
+export const READS = /^(connect|count|waitForWork|find.*|list.*|state\.(connect|read|list|count))$/;
 
 /**
  * Runs `scenario` with a crash before its first call that can change a server, then after that call, then before the

@@ -218,6 +218,18 @@ const withScans =
 
 export type Process = Awaited<ReturnType<typeof openProcess>>;
 
+/** The markers of `plantEverywhere()` that a store keeps. */
+export const PLACES = `
+  batch callback cancelled chain debounced delayed delayed-tracked dependency early-signal failed
+  failed-chain failed-member failed-parent failed-parent-child failed-steps failed-steps-child
+  failed-tracked failure-callback finished-callback finished-steps finished-steps-child held large last link
+  link-of-failed member nightly only-root parked parked-child ready ready-grouped ready-keyed ready-tracked
+  retrying root schedule signal succeeded succeeded-with-log tracked-link tracked-member unstarted-steps
+  waiting-dependency
+`
+  .trim()
+  .split(/\s+/);
+
 /** Needs a running worker. Each marker says where it was planted. */
 export async function plantEverywhere(process: Process, tenant: string): Promise<void> {
   const { queue, schedules, failure, parks, reaches } = process;
