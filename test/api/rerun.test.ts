@@ -6,7 +6,7 @@ import { defineJob, FailJobException, Job, type JobDelivery } from '../../lib/in
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { type FeatureFixtureOptions, memoryServers, wrap } from '../support/feature-fixture.js';
 import { BAD, CORRECTED, GOOD, openMailer, rejection } from '../support/rerun.js';
-import { useVirtualTime } from '../support/time.js';
+import { passInSteps, useVirtualTime } from '../support/time.js';
 import { openClient } from '../support/worker/client.js';
 
 useVirtualTime();
@@ -353,4 +353,17 @@ it('rerun() rejects an unknown job, and one that waits', async () => {
     const id = await push({ to: GOOD }, { delaySeconds: 60, track });
     await expect(admin.rerun(id)).rejects.toMatchObject(rejection('unfinished'));
   }
+});
+
+it('repairs the failures that searchAll() finds in a range of time', async () => {
+  const { admin, failed, sent } = await open();
+  await failed({ subject: 'earlier' });
+  await passInSteps(1);
+  const since = new Date();
+  const ids = [await failed(), await failed({}, { track: false })];
+  await passInSteps(1);
+  for await (const job of admin.searchAll({ states: ['failed'], since, until: new Date() }))
+    await admin.rerun(job.id, CORRECTED);
+  await eventually('both mails', () => sent.length === 2);
+  expect(sent.map(({ id }) => id).toSorted()).toEqual(ids.toSorted());
 });
