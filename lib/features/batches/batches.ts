@@ -244,7 +244,10 @@ export class Batches implements Feature, BatchHooks {
   async applyJournalsOf(id: string, indexes: ReadonlySet<number>): Promise<void> {
     await this.applied(id);
     await this.records.journals.forEach(`journals:${id}`, (journal, view) =>
-      view.value?.some(({ index }) => indexes.has(index)) ? this.#repair(journal, view, true) : undefined,
+      // The journal of a retry has no data, and its repair would push the job that is being deleted.
+      view.value?.some(({ index, state }) => indexes.has(index) && state !== MEMBER.retried)
+        ? this.#repair(journal, view, true)
+        : undefined,
     );
   }
 
