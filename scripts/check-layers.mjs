@@ -55,6 +55,7 @@ const LAYERS = {
     'module',
     'dashboard',
     'bullmq',
+    'backends/memory',
     'backends/redis',
     'dotenv',
     'jiti',

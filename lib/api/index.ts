@@ -5,5 +5,7 @@ export * from './queue.js';
 export * from './queue-admin.js';
 export * from './queue-consumer.js';
 export * from './queue-schedules.js';
+export { checkCopy } from './rerun/copy.js';
 export type { RerunOptions } from './rerun/index.js';
+export { COPY_WITHOUT_CLASS } from './rerun/stand-in.js';
 export * from './stored-jobs.js';

@@ -165,7 +165,7 @@ export class QueueAdmin {
 
   /**
    * Runs a finished job again, and returns the id that will run. A failed job is retried under its id. For a job that has succeeded
-   * or was cancelled, it pushes a copy, which needs `track: { args: true }` and the job's class.
+   * or was cancelled, it pushes a copy, which needs `track: { args: true }`.
    *
    * @throws UnknownJobException if there is no such job
    * @throws RerunRejectedException if the job has not finished, its unique key is taken, or its arguments were not kept

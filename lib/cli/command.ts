@@ -19,6 +19,8 @@ export interface Command<Options extends OptionTable = OptionTable> {
   /** More lines for `--help`. */
   readonly details?: readonly string[];
   readonly options: Options;
+  /** The flag whose value may also be given without its name. */
+  readonly positional?: string;
   run(flags: Settings<Options>, context: CommandContext): Promise<ExitCode>;
 }
 

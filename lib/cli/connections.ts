@@ -259,7 +259,7 @@ export function mayMissStore({ hasStateStore, backend }: QueueConnection): boole
   return !hasStateStore && GIVEN_FEATURES.get(backend)?.stateStore !== false;
 }
 
-function backendContext(connection: string, warn: Warn): BackendContext {
+export function backendContext(connection: string, warn: Warn): BackendContext {
   return {
     connection,
     resolve() {

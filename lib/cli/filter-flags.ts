@@ -82,7 +82,12 @@ export function filterOf(flags: Settings<typeof FILTER_OPTIONS>): JobFilter {
     entry.slice(0, entry.indexOf('=')),
     entry.slice(entry.indexOf('=') + 1),
   ]);
-  return withoutUndefined({ ...terms, metadata: entries && Object.fromEntries(entries) });
+  const metadata = entries && Object.fromEntries(entries);
+  if (entries?.some(([key = '', value]) => metadata[key] !== value))
+    throw usageError(
+      '--metadata has two values for one key, and no job has both. Run the command for each value.',
+    );
+  return withoutUndefined({ ...terms, metadata });
 }
 
 /** Like `filterOf()`, with the queues and states. */

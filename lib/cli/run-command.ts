@@ -18,6 +18,7 @@ import { BULLMQ_COMMANDS } from './commands/bullmq.js';
 import { dashboardCommand } from './commands/dashboard.js';
 import { demandCommand } from './commands/demand.js';
 import { doctorCommand } from './commands/doctor.js';
+import { jobEraseCommand } from './commands/erase.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
 import { jobCancelCommand, jobRescheduleCommand, jobSearchCommand, jobShowCommand } from './commands/jobs.js';
@@ -26,6 +27,7 @@ import { migrateCommand } from './commands/migrate.js';
 import { metricsClearCommand, workersCommand } from './commands/monitoring.js';
 import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
+import { jobRerunCommand } from './commands/rerun.js';
 import { SCHEDULE_COMMANDS } from './commands/schedules.js';
 import { statsCommand } from './commands/stats.js';
 import { STEPS_COMMANDS } from './commands/steps.js';
@@ -43,6 +45,8 @@ export const COMMANDS: readonly Command[] = [
   jobSearchCommand,
   jobCancelCommand,
   jobRescheduleCommand,
+  jobRerunCommand,
+  jobEraseCommand,
   ...STEPS_COMMANDS,
   historyClearCommand,
   metricsClearCommand,
@@ -96,7 +100,7 @@ async function run(process: CommandProcess): Promise<ExitCode> {
   }
   const command = findCommand(argv);
   const options = { ...command.options, ...COMMON_OPTIONS };
-  const { help, given } = readFlags(options, argv.slice(command.name.split(' ').length));
+  const { help, given } = readFlags(options, argv.slice(command.name.split(' ').length), command.positional);
   if (help) {
     out.write(commandHelp(command));
     return 0;
@@ -169,10 +173,10 @@ function overview(): string {
   ].join('\n\n');
 }
 
-function commandHelp({ name, summary, details, options }: Command): string {
+function commandHelp({ name, summary, details, options, positional }: Command): string {
   return [
     summary,
-    `  npx kinetis-queue ${name} [flags]`,
+    `  npx kinetis-queue ${name}${positional ? ` <${positional}>` : ''} [flags]`,
     helpColumns([...Object.values({ ...options, ...COMMON_OPTIONS }).map(helpRow), HELP_FLAG]),
     ...(details === undefined ? [] : [details.join('\n')]),
     ...HELP_FOOTER,

@@ -10,6 +10,7 @@ import { adviceOn, type JobChange, onFailures, onSelected } from './bulk.js';
 import { FINAL, hidden } from './components.js';
 import { type Content, href, type Html, markup, type Params } from './html.js';
 import type { DashboardAction } from './options.js';
+import { rerunChange } from './rerun.js';
 import type { Site } from './site.js';
 import { type Change, Rejection, type Visit } from './visit.js';
 
@@ -203,6 +204,7 @@ export const ACTIONS = {
     permission: 'retry',
     prepare: onJob('The job was retried.', retry),
   },
+  'rerun-job': { label: 'Run again', permission: 'rerun', asks: true, prepare: rerunChange },
   'delete-job': {
     label: 'Delete',
     permission: 'delete',

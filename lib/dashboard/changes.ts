@@ -33,6 +33,8 @@ const LOGGED = [
 interface Task {
   readonly site: Site;
   readonly change: Change;
+  /** Identifies the form that has started it, if that form must take effect only once. */
+  readonly form: string | undefined;
   done: number;
   total: number;
   result?: string | Rejection;
@@ -55,7 +57,7 @@ export async function confirmPage(visit: Visit): Promise<Page> {
   const form = { ...visit.params, asked: (await remainingOf(visit, change))?.toString() };
   const question = await change.question?.((params) => Object.assign(form, params));
   const body = markup`<p class="question">${question}</p>${change.caveat && notes([change.caveat])}
-    <form class="fields" method="post" action="${href(form)}">
+    <form class="fields" method="post" action="${href(form)}" data-once>
       <button class="primary ${isDestructive(action) && 'danger'}">${action.label}</button>
       <a class="button" href="${href(backOf(visit))}">Go back</a></form>`;
   return {
@@ -63,6 +65,14 @@ export async function confirmPage(visit: Visit): Promise<Page> {
     lead: visit.sites.length > 1 && `This changes the connection ${visit.site.name}.`,
     body: card(action.label, body),
   };
+}
+
+/** Waits a moment for the task, and throws if it was rejected. */
+async function pageAfter(visit: Visit, id: string, task: Task): Promise<Params> {
+  await endsWithin(QUICK_MS, Promise.resolve(task.running));
+  if (task.result instanceof Rejection) throw task.result;
+  if (task.result === undefined) return { page: 'progress', id, back: visit.params['back'] };
+  return { ...(task.change.next?.() ?? backOf(visit)), done: id };
 }
 
 /** Runs and logs the changes of one process. */
@@ -76,7 +86,10 @@ export class Changes {
   async start(visit: Visit, address: string | undefined): Promise<Params> {
     const { site, params, settings } = visit;
     const { change } = await prepareChange(visit);
-    const task: Task = { site, change, done: 0, total: (await remainingOf(visit, change)) ?? 0 };
+    const form = params['once'] && JSON.stringify([params['once'], params['do'], site.name, params['id']]);
+    const task: Task = { site, change, form, done: 0, total: (await remainingOf(visit, change)) ?? 0 };
+    const earlier = form && this.#tasks.entries().find(([, each]) => each.form === form);
+    if (earlier) return pageAfter(visit, ...earlier);
     if (task.total > Number(params['asked']) * ALLOWED_GROWTH)
       throw new Rejection(
         409,
@@ -108,11 +121,9 @@ export class Changes {
       if (this.#tasks.size >= MAX_TASKS && result) this.#tasks.delete(old);
     this.#tasks.set(id, task);
     task.running = run();
-    await endsWithin(QUICK_MS, task.running);
-    if (task.result instanceof Rejection) throw task.result;
-    if (task.result !== undefined) return { ...backOf(visit), done: id };
-    log('It continues in the background.');
-    return { page: 'progress', id, back: params['back'] };
+    const page = await pageAfter(visit, id, task);
+    if (task.result === undefined) log('It continues in the background.');
+    return page;
   }
 
   messageOf(id: string | undefined): string | undefined {
@@ -138,7 +149,7 @@ export class Changes {
     if (result !== undefined)
       return {
         title: 'Progress',
-        actions,
+        actions: change.next ? link(change.next(), 'Continue') : actions,
         body: card(
           'Finished',
           markup`<p class="question" role="status">${badge('ok', 'done')} ${result}</p>`,

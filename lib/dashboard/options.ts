@@ -6,6 +6,7 @@ import { BOOLEAN, type EntriesOf, must, parseOptions, strictOptions } from '../i
 export type DashboardAction =
   | 'view'
   | 'retry'
+  | 'rerun'
   | 'delete'
   | 'cancel'
   | 'reschedule'

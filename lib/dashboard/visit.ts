@@ -36,6 +36,8 @@ export interface Change {
   remaining?(): Promise<number>;
   /** Returns a sentence about what happened. */
   run(options: BulkOptions): Promise<string>;
+  /** Returns the page that follows a successful `run()`. Defaults to the page of the button. */
+  next?(): Params;
 }
 
 /** A request that cannot be served. Its message is shown. */

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
+import { Tracker } from '../../lib/features/tracking/index.js';
 import { defineJob, FailJobException, Job, type JobDelivery } from '../../lib/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { type FeatureFixtureOptions, memoryServers, wrap } from '../support/feature-fixture.js';
@@ -366,4 +367,46 @@ it('repairs the failures that searchAll() finds in a range of time', async () =>
     await admin.rerun(job.id, CORRECTED);
   await eventually('both mails', () => sent.length === 2);
   expect(sent.map(({ id }) => id).toSorted()).toEqual(ids.toSorted());
+});
+
+describe('rerun() without the class of a finished job', () => {
+  const OPTIONS = { maxAttempts: 4, priority: 7, leaseSeconds: 45, expiresInSeconds: 600 };
+  const PUSH = { group: 'acme', metadata: { tenant: 'acme' }, backoff: [5] };
+
+  it.each([
+    ['a succeeded job', {}, {}, false],
+    ['a succeeded job with a key', {}, { uniqueKey: 'a' }, false],
+    ['a succeeded job with steps', { steps: true }, { uniqueKey: 'a' }, false],
+    ['a cancelled job', {}, {}, true],
+    ['a cancelled job with a key', {}, { uniqueKey: 'a' }, true],
+  ])('pushes the same message again for %s', async (_, options, more, isCancelled) => {
+    const { servers, queue, admin, name, push } = await open({ encryption }, { ...OPTIONS, ...options });
+    const messageOf = async (id: string) => {
+      const { header, body } = await admin.browse.find(name, id);
+      return { header, body: { ...JSON.parse(String(body)), id: 0, pushedAt: 0, dueAt: 0, track: 0 } };
+    };
+    await admin.pause(name);
+    const id = await push({ to: GOOD, token: 'hunter2' }, { ...PUSH, ...more });
+    const original = await messageOf(id);
+    if (isCancelled) await admin.cancel(id);
+    else await Promise.all([admin.resume(name), queue.job(id).result()]);
+    await eventually('its end', async () => (await admin.browse.find(name, id)) === null);
+    await admin.pause(name);
+    const { admin: withoutClass } = (await openClient(servers)).client;
+    await expect(withoutClass.rerun(id, CORRECTED)).rejects.toMatchObject({ reason: 'unknown-class' });
+    const copy = await withoutClass.rerun(id);
+    expect(await messageOf(copy)).toEqual(original);
+    await admin.resume(name);
+    await queue.job(copy).result();
+  });
+
+  it('rejects a status that lacks the options of its job', async () => {
+    const { servers, queue, admin, succeeded } = await open();
+    const id = await succeeded();
+    const { records } = queue.connection.feature(Tracker);
+    await records.update(id, (record) => record && { ...record, forCopy: undefined });
+    const { admin: withoutClass } = (await openClient(servers)).client;
+    await expect(withoutClass.rerun(id)).rejects.toMatchObject(rejection('not-kept'));
+    expect(await admin.rerun(id)).not.toBe(id);
+  });
 });

@@ -135,6 +135,9 @@ test.each([...STORES, ...BROKERS])(
 
     for (const action of ['show', 'cancel', 'reschedule --delay=0'])
       await run(`job ${action} --id=${THIRD} --queue=reports`, 1, {});
+    await run(`job rerun ${THIRD} --queue=reports`, 1, { jobs: [{ runs: null }] });
+    // Without a setting, it cannot know whether the application has a state store.
+    await run('job erase --name=BuildReport', isBroker ? 1 : 64);
     await run('job search --text=nowhere --queue=reports', 0, { jobs: [] });
 
     // A broker keeps its limits in a state store.

@@ -229,3 +229,31 @@ test('times are local on request, also after an update and on the next page', OP
   await page.getByRole('button', { name: 'Local time' }).click();
   expect([await time.innerText(), errors]).toEqual([utc, []]);
 });
+
+test('a double click on "Run again" pushes one copy, and opens it', OPTIONS, async () => {
+  const { url, queue, admin } = await startDashboard();
+  const id = await queue.push(new Pay('note'), { track: { args: true } });
+  await admin.cancel(id);
+  const { page, errors } = await openPage(`${url}?page=job&id=${id}`);
+  const button = page.getByRole('button', { name: 'Run again' });
+  await audit(page);
+  await button.click();
+  await page.getByRole('heading', { name: 'Are you sure?' }).waitFor();
+  await audit(page);
+  let posts = 0;
+  await page.route('**/*', async (route) => {
+    if (route.request().method() === 'POST') posts += 1;
+    await route.continue();
+  });
+  // Both clicks come before the response, as on a slow network.
+  await button.evaluate(async (element: { click(): void }) => {
+    element.click();
+    await new Promise((resolve) => setTimeout(resolve));
+    element.click();
+  });
+  await page.getByRole('status').waitFor();
+  const copy = new URL(page.url()).searchParams.get('id')!;
+  expect(await queue.job(copy).status()).toMatchObject({ state: 'waiting' });
+  expect([posts, await queue.size('pay')]).toEqual([1, 1]);
+  expect(errors).toEqual([]);
+});

@@ -96,21 +96,27 @@ function changesDerived(
   return (old === undefined || old === stored) && derive(job) !== stored;
 }
 
-function definitionOf(
+/** Returns the class of a job, if this process has it. */
+export function classOf(
   { registry }: QueueConnection,
   { id, class: name, metadata }: SourceJob,
-): JobDefinition {
+): JobDefinition | null {
   if (metadata['bullmq'] !== undefined)
     throw rejected(
       'unsupported',
       id,
       'was added through the BullMQ classes. Use their job.updateData() and job.retry().',
     );
-  const definition = registry?.().find(name);
+  return registry?.().find(name) ?? null;
+}
+
+function definitionOf(connection: QueueConnection, source: SourceJob): JobDefinition {
+  const { id, class: name } = source;
+  const definition = classOf(connection, source);
   if (definition) return definition;
   throw new JobReconstructionException(
     'unknown-class',
-    `rerun(): new arguments and copies need the class of job ${id}, which this process lacks. Call admin.rerun() in an ` +
+    `rerun(): new arguments need the class of job ${id}, which this process lacks. Call admin.rerun() in an ` +
       `application that has ${name} in provideJobs(…).`,
   );
 }

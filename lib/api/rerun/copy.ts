@@ -14,10 +14,12 @@ import {
   type ArgumentChanges,
   assertSameGroup,
   changesKey,
+  classOf,
   mergeArguments,
   type SourceJob,
 } from './arguments.js';
 import { keyTaken, rejected } from './rejected.js';
+import { standInFor } from './stand-in.js';
 
 /** Returns the id of the copy. */
 export async function pushCopy(
@@ -26,28 +28,48 @@ export async function pushCopy(
   record: JobRecord,
   changes: ArgumentChanges,
 ): Promise<string> {
+  const push = await checkCopy(connection, id, record, changes);
+  // The new trace context also replaces that of a propagator with other keys.
+  const copyId = await connection.pusher.storeOne([push], (each, span) =>
+    encodePush({ ...each, metadata: { ...push.metadata, ...carrierOf(span) } }, span),
+  );
+  if (copyId === null) throw keyTaken(id);
+  return copyId;
+}
+
+/** Throws if the job cannot be copied. It changes nothing. */
+export async function checkCopy(
+  connection: QueueConnection,
+  id: string,
+  record: JobRecord,
+  changes: ArgumentChanges = {},
+): Promise<CheckedPush> {
   const source = sourceIn(id, record);
-  const merged = mergeArguments(connection, source, changes);
-  const { job, definition, stored, isChanged } = merged;
-  const { group = null, metadata } = source;
-  if (isChanged) assertSameGroup(merged, source);
+  const usesClass = classOf(connection, source) !== null || Object.keys(changes).length > 0;
+  const merged = usesClass ? mergeArguments(connection, source, changes) : null;
+  const { group = null, metadata, args, undefinedArgs } = source;
+  if (merged?.isChanged) assertSameGroup(merged, source);
+  const { job, definition, options } = merged
+    ? { ...merged, options: {} }
+    : await standInFor(connection, id, record);
   const { retentionSeconds } = record;
   const track = { args: true, ...(retentionSeconds !== undefined && { retentionSeconds }) };
   // It captures no metadata, which would be that of the operator's request.
   const checked = checkPush(
-    { job, definition, call: 'rerun()', options: { queue: record.queue, group, track } },
+    { job, definition, call: 'rerun()', options: { ...options, queue: record.queue, group, track } },
     connection,
   );
   const oldKey = record.keyHash ?? record.uniqueKey ?? null;
-  const uniqueKey = oldKey === null || (isChanged && changesKey(merged, oldKey)) ? checked.uniqueKey : oldKey;
+  const isNewKey = oldKey === null || (merged?.isChanged && changesKey(merged, oldKey));
+  const uniqueKey = isNewKey ? checked.uniqueKey : oldKey;
   const isKeyInStateStore = uniqueKey !== null && keepsKeysInStateStore(connection.backend);
-  const push: CheckedPush = { ...checked, stored, metadata, uniqueKey, isKeyInStateStore };
-  // The new trace context also replaces that of a propagator with other keys.
-  const copyId = await connection.pusher.storeOne([push], (each, span) =>
-    encodePush({ ...each, metadata: { ...metadata, ...carrierOf(span) } }, span),
-  );
-  if (copyId === null) throw keyTaken(id);
-  return copyId;
+  return {
+    ...checked,
+    stored: merged?.stored ?? { args, undefinedArgs },
+    metadata,
+    uniqueKey,
+    isKeyInStateStore,
+  };
 }
 
 /** A status is made for display, so it may lack a part of its job. */

@@ -115,6 +115,15 @@ main.addEventListener('change', ({ target }) => {
     for (const box of target.form.elements) box.checked = target.checked;
 });
 
+// The second request of a double click may reach another process, which does not know of the first.
+let submittedAt = -Infinity;
+main.addEventListener('submit', (event) => {
+  if (!event.target.matches('[data-once]')) return;
+  if (event.timeStamp - submittedAt < TIMEOUT_MS) event.preventDefault();
+  else submittedAt = event.timeStamp;
+});
+addEventListener('pageshow', () => (submittedAt = -Infinity));
+
 // A tab or a filter loads the same page again, which should not jump to its top.
 for (const [type, selector] of [
   ['click', 'a[data-keeps-scroll]'],

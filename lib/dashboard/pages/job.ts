@@ -30,6 +30,7 @@ import {
 import { HIDDEN_ERROR, hidesErrors } from '../errors.js';
 import { type Content, href, markup } from '../html.js';
 import { progressBarOf } from '../job-progress.js';
+import { rerunOffer } from '../rerun.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
 import { owedCard, stepsCard } from './steps.js';
@@ -87,6 +88,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
       { id, queue },
       { fields: field('Run in', 'delay', undefined, 'such as 30m') },
     );
+  const rerun = await rerunOffer(visit, job);
   const stack =
     failure?.stack && markup`<details><summary>Stack trace</summary>${pre(failure.stack)}</details>`;
   return {
@@ -97,6 +99,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
         job.name !== null && button(visit, site, 'retry-job', target),
         button(visit, site, 'delete-job', target),
       ],
+      rerun.isPossible && button(visit, site, 'rerun-job', target),
       isMovable && job.runAt && button(visit, site, 'run-job', target),
       (state === 'waiting' || (state === 'running' && job.isTracked)) &&
         button(visit, site, 'cancel-job', target),
@@ -112,14 +115,9 @@ export async function jobPage(visit: Visit): Promise<Page> {
         card(state === 'failed' ? 'Error' : 'Last error', [pre(`${error.name}: ${error.message}`), stack]),
       owedCard(visit, job),
       stepsCard(visit, job),
-      card('Details', details(site, job)),
+      card('Details', [details(site, job), rerun.note]),
       markup`<div class="columns" data-key="values">${values}</div>`,
-      job.isTracked
-        ? markup`<div class="columns" data-key="runs">${card('Starts', startList(site, job))}${card('Log', log(job))}</div>`
-        : card(
-            'Starts and log',
-            empty('Add `track: true` to this job to keep its starts, log, progress and result.'),
-          ),
+      runCards(site, job),
       chainCard(site, chain),
     ],
   };
@@ -200,6 +198,15 @@ function progressOf(reported: ExplainedJob['progress']): Content {
 
 function timeAndAge(at: Date | null): Content {
   return at && markup`${absoluteTime(at)}<div class="quiet">${time(at)}</div>`;
+}
+
+function runCards(site: Site, job: ExplainedJob): Content {
+  if (!job.isTracked)
+    return card(
+      'Starts and log',
+      empty('Add `track: true` to this job to keep its starts, log, progress and result.'),
+    );
+  return markup`<div class="columns" data-key="runs">${card('Starts', startList(site, job))}${card('Log', log(job))}</div>`;
 }
 
 function chainCard(site: Site, chain: ExplainedJob['chain']): Content {

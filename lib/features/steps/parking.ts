@@ -384,7 +384,7 @@ export class Parking {
     await this.#tracker.records.cancelLaterLinks(body);
     const job = jobIn(newJobOf(this.#messageOf(template, wake)));
     if (job !== null) await this.#connection.recordEnd(job, { state: 'cancelled' });
-    await this.#tracker.records.dequeued(body.id, body);
+    await this.#tracker.records.dequeued(body.id, template);
   }
 
   async #cancelChildren(id: string, { waits }: Run, status: StatusView): Promise<void> {

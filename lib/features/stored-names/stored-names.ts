@@ -87,6 +87,16 @@ export class StoredNames implements WorkerFeature {
     return [...new Map(all.map((each) => [each.key, each])).values()];
   }
 
+  /** Returns what the server of the state store has done for this stored name in the last hour. Only reads. */
+  async recentRoles(): Promise<ReadonlySet<string>> {
+    const { value, now } = await this.#inStateStore().read(this.#connection.storedName);
+    return new Set(recentUses(value, now).flatMap(({ roles }) => roles));
+  }
+
+  #inStateStore(): Server['records'] {
+    return new Records(() => this.#connection.state('A stored name'), NAME_RECORD);
+  }
+
   /** It works in the background. The calls that need a server report its outage. */
   #recordIfDue(): void {
     if (performance.now() < this.#dueAt) return;
@@ -123,7 +133,7 @@ export class StoredNames implements WorkerFeature {
     const isOneServer = connection.hasStateStore && outbox?.name === connection.stateStoreName;
     const servers: Server[] = [];
     if (connection.hasStateStore) {
-      const records = new Records(() => connection.state('A stored name'), NAME_RECORD);
+      const records = this.#inStateStore();
       servers.push({ roles: isOneServer ? ['outbox', 'state store'] : ['state store'], records });
     }
     if (outbox !== null && !isOneServer && hasStateStore(outbox.backend)) {

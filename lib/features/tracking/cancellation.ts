@@ -152,11 +152,11 @@ function cancelledBy(
  */
 export function cancellingCommitOf(
   records: JobRecords,
-  { id, queue, body }: Pick<QueuedJob, 'id' | 'queue' | 'body'>,
+  { id, queue, header, body }: Pick<QueuedJob, 'id' | 'queue' | 'header' | 'body'>,
   view: StatusView,
 ): Pick<Commit, 'writes' | 'remove'> | undefined {
   if (view.value?.state !== 'waiting' || hasBegunSteps(view.value)) return undefined;
-  const status = removedFromQueue(view.value, body, Date.now());
+  const status = removedFromQueue(view.value, { header, body }, Date.now());
   return { writes: [records.replacementOf(id, view, status)], remove: { id, queue } };
 }
 
@@ -242,7 +242,7 @@ export async function removeWithChain(
 ) {
   await recordRemoval(tracker, job);
   if (await place.removeJob(job.queue, job.id, search))
-    await tracker.finish(() => tracker.records.dequeued(job.id, job.body));
+    await tracker.finish(() => tracker.records.dequeued(job.id, job));
 }
 
 /**
@@ -309,7 +309,7 @@ async function removalOf(
   const stored = await backend.findJob(queue, id, 'newest').catch(() => null);
   const job = stored && stored.state !== 'reserved' ? jobIn(stored) : null;
   if (job === null || !needsOnlyStatus(job)) return undefined;
-  const value = dequeued(status, view, job.body);
+  const value = dequeued(status, view, job);
   return value && { value, remove: { queue, id } };
 }
 

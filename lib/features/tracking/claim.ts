@@ -172,7 +172,7 @@ export class Claim implements RecordWatcher<StatusView> {
   #fresh(): JobRecord {
     const { job, definition } = this.#delivery;
     const { uniqueKey: keyHash } = job.header;
-    const fresh = withCopyFacts(waitingRecord(job.body, job.queue), job.body);
+    const fresh = withCopyFacts(waitingRecord(job.body, job.queue), job);
     const record = keyHash === null ? fresh : { ...fresh, keyHash };
     return withoutSecrets(record, definition, () => job.args);
   }

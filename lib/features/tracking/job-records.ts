@@ -4,6 +4,7 @@ import type { Keyring } from '../../encryption/index.js';
 import { LONGEST_STEPS_SECONDS } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { isDerived, Records, type StateView, type Storage } from '../../state/index.js';
+import type { Message } from './copy-facts.js';
 import {
   type FailedDelivery,
   isDeletedError,
@@ -110,8 +111,8 @@ export class JobRecords extends Records<JobRecord> {
   }
 
   /** Call when a cancelled job has left its queue. Its retention starts now. */
-  async dequeued(id: string, body?: JobBody): Promise<void> {
-    await this.update(id, (record, view) => dequeued(record, view, body));
+  async dequeued(id: string, job?: Message): Promise<void> {
+    await this.update(id, (record, view) => dequeued(record, view, job));
   }
 
   /** Like `dequeued()`, for a job whose message may have escaped a purge. */

@@ -44,7 +44,7 @@
 // transition returns undefined to leave the status as it is.
 import type { Capabilities, JobBody, QueuedJob, ReserveClaim, StoredResult } from '../../contract/index.js';
 import type { JobEnd, Verdict } from '../../queue/index.js';
-import { withCopyFacts } from './copy-facts.js';
+import { type Message, withCopyFacts } from './copy-facts.js';
 import { keptArgs } from './job-details.js';
 import {
   claimLeftMs,
@@ -375,22 +375,22 @@ export function undoneWithoutWorker(view: StatusView, timeline: Timeline): Next 
 }
 
 /** A cancelled job has left its queue, so its retention starts. */
-export function dequeued(record: JobRecord | null, view: StatusView, body?: JobBody): Next {
+export function dequeued(record: JobRecord | null, view: StatusView, job?: Message): Next {
   if (record === null || stageOfStatus(record) !== 'dequeuing') return undefined;
   if (isErased(record)) return { ...record, isQueued: undefined };
   return {
-    ...withClaimLeft(withCopyFacts(record, body), view),
+    ...withClaimLeft(withCopyFacts(record, job), view),
     isQueued: undefined,
-    args: body && keptArgs(body),
+    args: job && keptArgs(job.body),
   };
 }
 
 /** Cancels a job without begun steps, in the commit that removes its message. */
-export function removedFromQueue(waiting: JobRecord, body: JobBody, now: number): JobRecord {
+export function removedFromQueue(waiting: JobRecord, job: Message, now: number): JobRecord {
   return {
-    ...finished(withCopyFacts(waiting, body), 'cancelled', now),
+    ...finished(withCopyFacts(waiting, job), 'cancelled', now),
     claimMs: undefined,
-    args: keptArgs(body),
+    args: keptArgs(job.body),
   };
 }
 

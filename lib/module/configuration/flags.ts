@@ -11,17 +11,22 @@ import {
   readOption,
 } from './option.js';
 
-/** Reads a command line. Throws `QueueConfigurationException` for an unknown flag or an invalid value. */
+/**
+ * Reads a command line. A word without a flag is a value of the flag `positional`. Throws `QueueConfigurationException` for an
+ * unknown flag or an invalid value.
+ */
 export function readFlags<Table extends OptionTable>(
   table: Table,
   argv: readonly string[],
+  positional?: string,
 ): { readonly help: boolean; readonly given: Given<Table> } {
   const given: Record<string, unknown> = {};
-  for (const token of tokenize(table, argv)) {
-    if (token.kind === 'option-terminator') continue;
-    if (token.kind === 'positional') {
-      throw usageError(`Expected a flag that starts with --, but got ${describe(token.value)}.`);
+  for (const word of tokenize(table, argv)) {
+    if (word.kind === 'option-terminator') continue;
+    if (word.kind === 'positional' && positional === undefined) {
+      throw usageError(`Expected a flag that starts with --, but got ${describe(word.value)}.`);
     }
+    const token = { name: positional ?? '', rawName: '', inlineValue: true, ...word };
     if (token.name === 'help' || token.name === 'h') return { help: true, given: {} };
     const row = Object.entries(table).find(([, { flag }]) => flag === token.name);
     if (row === undefined) {

@@ -206,7 +206,7 @@ describe('the status', () => {
       'undoing',
       { claimMs: 4_000 },
     ],
-    ['a removal', status.removedFromQueue(waiting, body, NOW), 'cancelled', { finishedAt: NOW }],
+    ['a removal', status.removedFromQueue(waiting, message(), NOW), 'cancelled', { finishedAt: NOW }],
     [
       "a retry of a child's undos",
       status.undoingAgain({ ...failed, stepsSeconds: 60, parent: 'p' }, NOW),
