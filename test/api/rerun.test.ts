@@ -4,6 +4,7 @@ import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { Tracker } from '../../lib/features/tracking/index.js';
 import { defineJob, FailJobException, Job, type JobDelivery } from '../../lib/index.js';
+import { openProcess, STORES, Task } from '../support/erasure.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { type FeatureFixtureOptions, memoryServers, wrap } from '../support/feature-fixture.js';
 import { BAD, CORRECTED, GOOD, openMailer, rejection } from '../support/rerun.js';
@@ -367,6 +368,23 @@ it('repairs the failures that searchAll() finds in a range of time', async () =>
     await admin.rerun(job.id, CORRECTED);
   await eventually('both mails', () => sent.length === 2);
   expect(sent.map(({ id }) => id).toSorted()).toEqual(ids.toSorted());
+});
+
+it('copies no job of another connection in the same state store', async () => {
+  const [state, ...stores] = await Promise.all([1, 2, 3].map(() => STORES.memory()));
+  const [own, other] = await Promise.all(
+    stores.map((store, at) =>
+      openProcess(store, () => ({
+        default: store.backend({ stateStore: 'state', storedName: `app-${at}` }),
+        state: state.backend({}),
+      })),
+    ),
+  );
+  await own.start();
+  const id = await own.queue.push(new Task({ text: 'once' }), { track: { args: true } });
+  await own.queue.job(id).result();
+  await expect(other.admin.rerun(id)).rejects.toMatchObject(rejection('unsupported'));
+  expect(await own.admin.rerun(id)).not.toBe(id);
 });
 
 describe('rerun() without the class of a finished job', () => {

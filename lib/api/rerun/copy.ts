@@ -1,6 +1,6 @@
 // Pushes a new job from the status of a finished one.
 import { ENCRYPTED } from '../../contract/index.js';
-import { isDeletedError, type JobRecord, TRACE_KEYS } from '../../features/tracking/index.js';
+import { isDeletedError, type JobRecord, TRACE_KEYS, Tracker } from '../../features/tracking/index.js';
 import { REDACTED } from '../../jobs/index.js';
 import {
   carrierOf,
@@ -45,13 +45,12 @@ export async function checkCopy(
   changes: ArgumentChanges = {},
 ): Promise<CheckedPush> {
   const source = sourceIn(id, record);
+  await assertOwn(connection, id, record);
   const usesClass = classOf(connection, source) !== null || Object.keys(changes).length > 0;
   const merged = usesClass ? mergeArguments(connection, source, changes) : null;
   const { group = null, metadata, args, undefinedArgs } = source;
   if (merged?.isChanged) assertSameGroup(merged, source);
-  const { job, definition, options } = merged
-    ? { ...merged, options: {} }
-    : await standInFor(connection, id, record);
+  const { job, definition, options } = merged ? { ...merged, options: {} } : standInFor(id, record);
   const { retentionSeconds } = record;
   const track = { args: true, ...(retentionSeconds !== undefined && { retentionSeconds }) };
   // It captures no metadata, which would be that of the operator's request.
@@ -70,6 +69,21 @@ export async function checkCopy(
     uniqueKey,
     isKeyInStateStore,
   };
+}
+
+/** Connections that share a state store find each other's statuses. No worker may ever read a copy on the wrong connection. */
+async function assertOwn(
+  connection: QueueConnection,
+  id: string,
+  { queue, state }: JobRecord,
+): Promise<void> {
+  const { records } = connection.feature(Tracker);
+  if ((await records.list(records.groupOf(queue, state), 1)).views.length > 0) return;
+  throw rejected(
+    'unsupported',
+    id,
+    `is not in the history of the stored name "${connection.storedName}". Use the connection and the stored name that have pushed it.`,
+  );
 }
 
 /** A status is made for display, so it may lack a part of its job. */

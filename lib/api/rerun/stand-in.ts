@@ -1,7 +1,7 @@
 // A process without a job's class can still copy the job as it is. The status has what a push takes from the class.
-import { type JobRecord, Tracker } from '../../features/tracking/index.js';
+import type { JobRecord } from '../../features/tracking/index.js';
 import { DEFAULT_BACKOFF, type JobDefinition } from '../../jobs/index.js';
-import type { PushRequest, QueueConnection } from '../../queue/index.js';
+import type { PushRequest } from '../../queue/index.js';
 import { rejected } from './rejected.js';
 
 /** With its class, a copy gets the options that the class has today. */
@@ -12,11 +12,7 @@ export const COPY_WITHOUT_CLASS =
 class StandIn {}
 
 /** Returns a push of the job without its arguments. */
-export async function standInFor(
-  connection: QueueConnection,
-  id: string,
-  record: JobRecord,
-): Promise<Omit<PushRequest, 'call'>> {
+export function standInFor(id: string, record: JobRecord): Omit<PushRequest, 'call'> {
   const { name, queue, stepsSeconds, forCopy } = record;
   if (forCopy?.options === undefined) {
     throw rejected(
@@ -25,7 +21,6 @@ export async function standInFor(
       `needs its class, because its status lacks its options. Call admin.rerun() in an application that has ${name} in provideJobs(…).`,
     );
   }
-  await assertOwn(connection, id, record);
   const {
     maxAttempts = null,
     priority = 0,
@@ -55,19 +50,4 @@ export async function standInFor(
     failedMethod: null,
   };
   return { job: new StandIn(), definition, options: backoff === undefined ? {} : { backoff } };
-}
-
-/** Connections that share a state store find each other's statuses. No worker may ever read a copy on the wrong connection. */
-async function assertOwn(
-  connection: QueueConnection,
-  id: string,
-  { queue, state }: JobRecord,
-): Promise<void> {
-  const { records } = connection.feature(Tracker);
-  if ((await records.list(records.groupOf(queue, state), 1)).views.length > 0) return;
-  throw rejected(
-    'unsupported',
-    id,
-    `is not in the history of the stored name "${connection.storedName}". Use the connection and the stored name that have pushed it.`,
-  );
 }
