@@ -5,6 +5,7 @@ import { listHistory } from './audit.js';
 import { BULLMQ_ADDS, BULLMQ_CHANGES, isAboutState } from './bullmq-calls.js';
 import { clock, HOST, moveTo, runIn, sleep } from './clock.js';
 import type { Cluster } from './cluster.js';
+import { eraseUntilGone, filterOf } from './erasure.js';
 import { type Action, broken, type Job, type Ledger } from './ledger.js';
 import { isTracked, type JobPlan, type PlannedEvent, SCHEDULE_RUNS, VOCABULARY } from './plan.js';
 import type { Servers } from './servers.js';
@@ -53,8 +54,8 @@ const ON_JOB = {
       : job.hasStatus && !usesAdmin
         ? handle.cancel()
         : admin.cancel(job.id, QUEUE),
-  signal: ({ handle, action, cluster, key, name = 'go' }) => {
-    action.signal = `${key ?? Math.random()}${cluster.ledger.secret('signal')}`;
+  signal: ({ handle, job, action, cluster, key, name = 'go' }) => {
+    action.signal = `${key ?? Math.random()}${cluster.ledger.secret('signal', job.plan)}`;
     return handle.signal(name, action.signal, key && { key });
   },
   async status({ handle, times = 1 }) {
@@ -100,6 +101,7 @@ const ON_QUEUE = {
           .then(({ changed, duplicates }) => ({ retried: changed, duplicates }))
       : admin.failed.retryAll(QUEUE),
   flush: ({ admin, usesFilter }) => admin.failed[usesFilter ? 'forgetMatching' : 'flush'](QUEUE),
+  erase: ({ admin, isBullMq }) => admin.erase(filterOf({ isBullMq })),
   history: ({ admin }) => listHistory(admin, 'succeeded'),
   wipeHistory: ({ admin }) => admin.history.clear({ ...QUEUE, state: 'succeeded' }),
   clear: ({ clearable }) => clearable.clear('default'),
@@ -137,6 +139,7 @@ export class Actions {
     const job = isOnJob ? target : undefined;
     if (isOnJob && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
     if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
+    if (type === 'erase') return void eraseUntilGone(ledger, event, (call, debtor) => this.#perform(call, debtor));
     if (type in RESUMES && type !== 'removeAll')
       runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
     const earlier =
@@ -197,6 +200,7 @@ export class Actions {
     }
     action.endedAt = clock.now;
     ledger.note(`${title} returns ${show(action.reply)}`);
+    if (type === 'erase') runIn(HOST, 0, () => this.servers.findErased());
     for (const each of ledger.jobs)
       if (jobs ? each.push === action : ledger.concerns(action, each))
         ledger.onMoment(each, type === 'result' ? type : 'reply');
@@ -206,7 +210,7 @@ export class Actions {
 
   async #callBullMq({ bull, flowProducer }, action: Action) {
     const { jobs: plans, options } = action.event;
-    const given = { ...options, bull, flowProducer, job: action.job, plans };
+    const given = { ...options, bull, flowProducer, job: action.job, plans, ledger: this.ledger };
     if (!plans) return BULLMQ_CHANGES[options.method](given).then(() => true);
     for (const plan of plans) this.ledger.expect(plan, action);
     const ids = await BULLMQ_ADDS[options.method](given);
@@ -221,7 +225,7 @@ export class Actions {
     const { ledger, cluster } = this;
     const { type, jobs, options } = action.event;
     const entryOf = (plan: JobPlan) => {
-      const { after = [], runAnyway, ...own } = plan.options;
+      const { after = [], runAnyway, ...own } = ledger.optionsOf(plan);
       const Class = cluster.handlers.classes[cluster.version][plan.class ?? 'plain'];
       const planned = after.filter((name) => jobs.some((job) => job.name === name));
       ledger.expect(plan, action);
@@ -233,7 +237,7 @@ export class Actions {
     };
     const entries = jobs.map(entryOf);
     const [{ job, ...first }, { name }] = [entries[0], jobs[0]];
-    if (type === 'add') return [(await bull.add('bullmq', { name }, first)).id];
+    if (type === 'add') return [(await bull.add('bullmq', ledger.dataOf(jobs[0]), first)).id];
     if (type.startsWith('push')) {
       const ids = type === 'push' ? [await queue.push(job, first)] : await queue.pushMany(entries);
       // A push that a later one has overwritten in its own process is in no request.

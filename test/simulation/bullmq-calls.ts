@@ -1,9 +1,10 @@
 // The calls of the BullMQ classes that an event names in its option `method`. The event's type says which rules apply.
 import { type FlowJob, type FlowProducer, Job as BullJob, type Queue } from '../../lib/bullmq.js';
-import type { Job } from './ledger.js';
+import type { Job, Ledger } from './ledger.js';
 import { type JobPlan, SCHEDULE_RUNS } from './plan.js';
 
 interface Given {
+  ledger: Ledger;
   bull: Queue;
   flowProducer(): FlowProducer;
   /** The target of the event. */
@@ -16,32 +17,31 @@ interface Given {
   schedule: string;
 }
 
-const sourceOf = ({ name, options: { after: _, ...opts } }: JobPlan) => ({
-  name: 'bullmq',
-  data: { name },
-  opts,
-});
+function sourceOf(ledger: Ledger, plan: JobPlan) {
+  const { after: _, ...opts } = plan.options;
+  return { name: 'bullmq', data: ledger.dataOf(plan), opts };
+}
 
 /** The object that `add()` has returned to the application. */
-function objectOf({ bull, job }: Given) {
-  const { name, data, opts } = sourceOf(job.plan);
+function objectOf({ ledger, bull, job }: Given) {
+  const { name, data, opts } = sourceOf(ledger, job.plan);
   return new BullJob(bull, name, data, opts, opts.jobId ?? job.id);
 }
 
 /** These return the id of each job. */
 export const BULLMQ_ADDS: Record<string, (given: Given) => Promise<string[]>> = {
-  addBulk: async ({ bull, plans }) => (await bull.addBulk(plans.map(sourceOf))).map(({ id }) => id),
+  addBulk: async ({ ledger, bull, plans }) => (await bull.addBulk(plans.map((plan) => sourceOf(ledger, plan)))).map(({ id }) => id),
   /** The last job is the parent of the others. */
-  async addFlow({ flowProducer, plans }) {
-    const nodes: FlowJob[] = plans.map((plan) => ({ ...sourceOf(plan), queueName: 'bull' }));
+  async addFlow({ ledger, flowProducer, plans }) {
+    const nodes: FlowJob[] = plans.map((plan) => ({ ...sourceOf(ledger, plan), queueName: 'bull' }));
     const { job, children } = await flowProducer().add({ ...nodes.pop(), children: nodes });
     return [...children.map((child) => child.job.id), job.id];
   },
-  async upsertJobScheduler({ bull, plans: [plan], everySeconds }) {
+  async upsertJobScheduler({ ledger, bull, plans: [plan], everySeconds }) {
     await bull.upsertJobScheduler(
       plan.name,
       { every: everySeconds * 1_000, limit: SCHEDULE_RUNS },
-      sourceOf(plan),
+      sourceOf(ledger, plan),
     );
     return [];
   },

@@ -24,7 +24,7 @@ const THROTTLE_SECONDS = [3, 1];
 /** A message is also stored unencrypted, so it can hold only a secret that redaction knows. */
 export const plannedError = (ledger: Ledger, run?: Run) => ({
   message: `Planned.${run?.quoted}`,
-  code: `PLANNED${ledger.secret('error')}`,
+  code: `PLANNED${ledger.secret('error', run?.job.plan)}`,
 });
 
 /** Declaring the classes takes a twentieth of a short run, so runs with the same settings share them. */
@@ -97,7 +97,8 @@ export class Handlers {
     if (data.pin !== this.ledger.secretOf(plan))
       this.ledger.report(broken`wrong-options: ${job} runs without the sensitive argument of its push.`);
     if (process.isAlive) this.#checkCorrection(job, data.correction);
-    if (data.pin) this.ledger.tag('encrypted', job);
+    if (data.pin && this.ledger.settings.encryptionKeys) this.ledger.tag('encrypted', job);
+    if (plan.hasProgress && this.ledger.isErasable(plan)) delivery.log(data.pin);
     this.#receive(delivery, data);
     if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
@@ -133,7 +134,8 @@ export class Handlers {
       .named(data.name)
       .findLast(({ shownId, deliveries }) => shownId === id && deliveries.length > 0);
     await this.#run({ job, type: 'handler', isUpdated: data.isUpdated }, job.plan, signal).catch((error) => {
-      throw error instanceof FailJobException ? new UnrecoverableError('Planned.') : new Error('Planned.');
+      const message = `Planned.${this.ledger.secretOf(job.plan)}`;
+      throw error instanceof FailJobException ? new UnrecoverableError(message) : new Error(message);
     });
     return this.#result(job);
   }
@@ -261,7 +263,7 @@ export class Handlers {
         steps.run(name, (context) => this.#charge(call, context), options),
       );
       if (added && receipt === undefined) return;
-      if (receipt.secret !== this.ledger.secret(`value of ${name}`))
+      if (receipt.secret !== this.ledger.secret(`value of ${name}`, job.plan))
         this.ledger.report(broken`wrong-replay: ${name} of ${job} returns a changed value.`);
       const charge = this.ledger.charges.get(receipt.paid);
       if (charge.finishedAt === Infinity) charge.finishedAt = clock.now;
@@ -269,7 +271,7 @@ export class Handlers {
     } else if (type === 'child') {
       const Child = this.classes[version][child.class ?? 'plain'];
       const instance = new Child({ name: child.name, parent: job.id, pin: this.ledger.secretOf(child) });
-      const result = await this.#record(job, step, steps.job(name, instance, child.options)).catch(
+      const result = await this.#record(job, step, steps.job(name, instance, this.ledger.optionsOf(child))).catch(
         (error) => {
           this.#receive(delivery, error.cause?.message, 'from-child');
           throw error;
@@ -297,7 +299,7 @@ export class Handlers {
     const { charges } = this.ledger;
     const calledAt = clock.now;
     if (step.checkpoint) {
-      const position = idempotencyKey + this.ledger.secret('cursor');
+      const position = idempotencyKey + this.ledger.secret('cursor', job.plan);
       const isResumed = job.runs.some((run) => run.idempotencyKey === idempotencyKey);
       if (
         (isResumed || cursor) &&
@@ -324,7 +326,7 @@ export class Handlers {
     return Object.assign(outcome === 'bad-value' ? new Map() : {}, {
       paid: idempotencyKey,
       on: new Date(clock.now),
-      secret: this.ledger.secret(`value of ${step.name}`),
+      secret: this.ledger.secret(`value of ${step.name}`, job.plan),
     });
   }
 
@@ -333,7 +335,7 @@ export class Handlers {
     const isTaken =
       this.ledger.charges.has(idempotencyKey) ||
       [...this.ledger.charges.values()].some((each) => each !== charge && each.undoKey === idempotencyKey);
-    const isOwn = charge?.run.step === step && receipt.secret === this.ledger.secret(`value of ${step.name}`);
+    const isOwn = charge?.run.step === step && receipt.secret === this.ledger.secret(`value of ${step.name}`, job.plan);
     if (!isOwn || isTaken || (charge.undoKey ??= idempotencyKey) !== idempotencyKey)
       return this.ledger.report(
         broken`wrong-undo: The undo of ${step.name} of ${job} gets a wrong value or key.`,

@@ -1,5 +1,6 @@
 // What the server stores for lazy jobs (ADR 0094), just before and just after each write.
 import { STATUS_KIND } from '../../lib/features/tracking/job-record.js';
+import { isErased } from '../../lib/features/tracking/job-status.js';
 import { broken, type Job, type Ledger } from './ledger.js';
 
 export class LazyJobs {
@@ -34,7 +35,7 @@ export class LazyJobs {
       if (is.outcome && !was.outcome && was.record)
         ledger.report(broken`status-doubled: The ack of ${job} appends an outcome, but it has a record.`);
       // A failed job may have left the history, and its retry gives it a new status.
-      if (isCreated && !was.message && !job.hasEverFailed)
+      if (isCreated && !was.message && !job.hasEverFailed && !isErased(JSON.parse(is.record.value)))
         ledger.report(broken`status-revived: ${job} gets a record after it has left its queue.`);
     }
     return reply;

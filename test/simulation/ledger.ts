@@ -1,8 +1,8 @@
 // What happened in one run. The checks read nothing else. Times are milliseconds since the start, and Infinity means never.
 import type { JobDelivery } from '../../lib/index.js';
 import { clock, type Process } from './clock.js';
-import type { Code, JobPlan, Plan, PlannedEvent, StepPlan } from './plan.js';
-import { MARKER } from './secrets.js';
+import { type Code, type JobPlan, type Plan, type PlannedEvent, type StepPlan, TENANTS } from './plan.js';
+import { erasableMarker, MARKER } from './secrets.js';
 
 /** A call of the public API. One that threw, or whose process was killed, never ends, because it can still take effect. */
 export interface Action {
@@ -243,6 +243,9 @@ export function broken(strings: TemplateStringsArray, ...values: unknown[]) {
 
 export type Violation = ReturnType<typeof broken>;
 
+/** The rules treat an erased job like one that was cancelled and deleted. Unlike `forget`, none of these gives up an undo. */
+const LIKE_ERASE = ['erase', 'cancel', 'flush', 'wipeHistory'];
+
 export class Ledger {
   readonly jobs: Job[] = [];
   readonly actions: Action[] = [];
@@ -266,13 +269,23 @@ export class Ledger {
   /** The run has no faults, so none of their exceptions applies. */
   readonly isCalm: boolean;
   repairedAt = Infinity;
+  /** What the servers had of a job after its erasure. */
+  readonly traces: { job: Job; at: number; line: string }[] = [];
+  /** How many operators are still repeating `erase()`. */
+  erasures = 0;
+  /** When the erasure that follows the repair began. */
+  lastErasureAt = Infinity;
+  /** The names of the jobs that match the filter of `erase()`, if the plan has that action. */
+  readonly #erasedNames?: string[];
+  readonly #erasable = new Set<string>();
   readonly #plans = new Map<string, [JobPlan, Action]>();
   /** Faults occur only in the first phase. In the last, an operator retries every failed job. */
   phase: 'faults' | 'recovery' | 'repair' = 'faults';
   /** Starts the events that are aimed at a moment. Returns how long they hold up its call. */
   onMoment: (job: Job, moment: string, process?: Process) => number;
 
-  constructor({ settings, hits }: Plan) {
+  constructor({ settings, hits, events }: Plan) {
+    this.#erasedNames = events.find(({ type }) => type === 'erase')?.options?.names;
     this.hits = hits;
     this.settings = { ...settings };
     this.queues = settings.queues ?? ['default'];
@@ -297,19 +310,47 @@ export class Ledger {
     if (!this.violations.some(({ text }) => text === violation.text)) this.violations.push(violation);
   }
 
-  /** A value that must be stored only encrypted. It is empty in a run without encryption. */
-  secret(place: string) {
+  /** A value of a job that must be erased, or be stored only encrypted. In other runs it is empty. */
+  secret(place: string, plan?: JobPlan) {
+    if (plan && this.isErasable(plan)) return erasableMarker(plan.name);
     return this.settings.encryptionKeys ? `${MARKER}(${place})` : '';
   }
 
   /** The sensitive argument of a job. Encryption does not cover the BullMQ classes. */
   secretOf(plan: JobPlan) {
-    return plan.class === 'bullmq' ? '' : this.secret(`argument of ${plan.name}`);
+    const isPlain = plan.class === 'bullmq' && !this.isErasable(plan);
+    return isPlain ? '' : this.secret(`argument of ${plan.name}`, plan);
   }
 
-  expect(plan: JobPlan, push: Action) {
+  tenantOf({ name }: JobPlan) {
+    return this.#erasedNames && (this.#erasedNames.includes(name) ? TENANTS.erased : TENANTS.kept);
+  }
+
+  /** The options of a job's push. */
+  optionsOf(plan: JobPlan): JobPlan['options'] {
+    const tenant = plan.class !== 'bullmq' && this.tenantOf(plan);
+    return tenant ? { ...plan.options, metadata: { tenant } } : plan.options;
+  }
+
+  /** The data of a job of the BullMQ classes. */
+  dataOf(plan: JobPlan) {
+    const tenant = this.tenantOf(plan);
+    return { name: plan.name, ...(tenant && { tenant, pin: this.secretOf(plan) }) };
+  }
+
+  /** Whether a job or one of its ancestors matches the filter of `erase()`. */
+  isErasable({ name }: JobPlan) {
+    return this.#erasable.has(name);
+  }
+
+  pushOf({ name }: JobPlan) {
+    return this.#plans.get(name)[1];
+  }
+
+  expect(plan: JobPlan, push: Action, isErasable = false) {
+    if (isErasable || this.tenantOf(plan) === TENANTS.erased) this.#erasable.add(plan.name);
     this.#plans.set(plan.name, [plan, push]);
-    for (const { child } of plan.steps ?? []) if (child) this.expect(child, push);
+    for (const { child } of plan.steps ?? []) if (child) this.expect(child, push, this.isErasable(plan));
   }
 
   /** Returns the job with this id and data, and adds it if it is new. The pushes of a debounce burst share their id. */
@@ -365,9 +406,11 @@ export class Ledger {
 
   /** The actions of some types that may have changed a job between two times. */
   actionsOn(job: Job, types: RegExp, from = job.push.at, to = Infinity) {
+    const fits = (type: string) =>
+      type === 'erase' ? LIKE_ERASE.some((each) => types.test(each)) : types.test(type);
     return this.actions.filter(
       (action) =>
-        action.at <= to && action.endedAt >= from && types.test(action.type) && this.#mayChange(action, job),
+        action.at <= to && action.endedAt >= from && fits(action.type) && this.#mayChange(action, job),
     );
   }
 
@@ -378,6 +421,7 @@ export class Ledger {
 
   #mayChange({ type, job: target, endedAt, reply, event }: Action, job: Job) {
     if ([false, 'missing', 'duplicate'].includes(reply)) return false;
+    if (type === 'erase') return this.isErasable(job.plan);
     if (type.endsWith('Group')) return event.options.group === job.plan.options.group;
     const isOfBullMq =
       ['remove', 'removeAll', 'retryJobs'].includes(type) || event.options?.method !== undefined;

@@ -23,7 +23,7 @@ export const VOCABULARY = {
 /** What a random mix does not choose: the scenes, the course of lazy jobs, another application and encryption. */
 export const SCENE_VOCABULARY = {
   scenes: words(
-    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops lazyJobs sweep',
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops lazyJobs erasure sweep',
   ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend failure-hook'),
   batches: words('collector'),
@@ -39,6 +39,9 @@ export const SCHEDULE_RUNS = 3;
 
 /** The version of a worker that belongs to another application. */
 export const STRANGER = 'stranger';
+
+/** In a run with an erasure, each job belongs to one of these. */
+export const TENANTS = { erased: 'ErasedTenant', kept: 'KeptTenant' };
 
 export interface Plan {
   seed: number;

@@ -35,5 +35,11 @@ export const argumentsIn = (value: unknown) =>
 export const leakIn = (text: string) =>
   text.match(SECRET)?.[0] ?? [MARKER, ...IN_BASE64].find((form) => text.includes(form));
 
+/** The marker in the values of a job that an erasure must delete. It needs no encryption. */
+export const erasableMarker = (name: string) => `Erasable<${name}>`;
+
+/** The names of the jobs whose markers a string has. */
+export const erasableIn = (text: string) => [...new Set(text.match(/(?<=Erasable<)[^>]+/g))];
+
 /** A result or an error message as a status shows it. */
 export const redacted = (text: string) => text.replaceAll(SECRET, '[redacted]');

@@ -9,6 +9,7 @@ import {
   calmScene,
   crashScene,
   encryptedScene,
+  erasureScene,
   faultyScene,
   lazyScene,
 } from './scenes/index.js';
@@ -44,6 +45,7 @@ function scenarioOf(seed: number): Plan {
   if (seed % 32 === 19) return crashScene(seed, (seed - 19) / 32);
   if (seed % 32 === 3) return encryptedScene(seed, (seed - 3) / 32);
   if (seed % 32 === 13) return lazyScene(seed, (seed - 13) / 32);
+  if (seed % 32 === 29) return erasureScene(seed);
   if (seed % 16 === 9) return blockedScene(seed, (seed - 9) / 128);
   if (seed % 16 === 5) return withStrangers(randomMix(seed));
   return seed % 8 === 7 ? faultyScene(seed, (seed - 7) / 8) : randomMix(seed);
@@ -56,7 +58,8 @@ function scenarioOf(seed: number): Plan {
 function withEncryption(plan: Plan): Plan {
   const hash = crc32(String(plan.seed));
   const { scene, encryptionKeys } = plan.settings;
-  if (hash % 6 > 1 || encryptionKeys) return plan;
+  // Encryption would hide the markers that an erasure must delete.
+  if (hash % 6 > 1 || encryptionKeys || scene === 'erasure') return plan;
   const outdatedMs = hash % 6 === 1 && scene === undefined ? OUTDATED_MS : undefined;
   const settings = {
     encryptionKeys: outdatedMs || scene === 'crashes' ? 2 : 1,

@@ -10,6 +10,7 @@ import {
 import { failedSettlement, failedWrite } from '../../lib/contract/index.js';
 import { Random } from '../support/random.js';
 import { clock, EPOCH, HOST, moveTo, type Process, runIn } from './clock.js';
+import { findErased } from './erasure.js';
 import { LazyJobs } from './lazy-jobs.js';
 import { broken, type Job, type Ledger } from './ledger.js';
 import type { Fault } from './plan.js';
@@ -36,7 +37,7 @@ const OUTCOME_REQUESTS = {
   remove: 'removeOutcomes',
 };
 const POLLS = /^(reserve|waitForWork|claimDue|connect|checkPermissions)$/;
-const READS = /^(read|lookUp|list|find|count|queues|scans)/;
+const READS = /^(read|lookUp|list|find|count|queues|scans|failedQueues)/;
 const ENVELOPE = /"id":"(\w{32})"[^{}]*"args":\{"data":(\{[^}]*\})/g;
 const RECORD = /"kind":"([^"]+)","name":"([^"]+)"/g;
 
@@ -129,6 +130,48 @@ export class Servers {
     return [...records, ...(await this.#lazyJobs.storedOutcomes())];
   }
 
+  /** With a request, it searches only if that request has a marker. */
+  findErased(request?: string) {
+    return findErased(this.ledger, () => this.#dump(), request);
+  }
+
+  /** One line for each record, outcome, message and failed job. */
+  async #dump() {
+    const all = { limit: 1e6 };
+    const scans = await (this.#state ?? this.#queue).stateStore().scans();
+    const [pages, outcomes, failed, messages] = await Promise.all([
+      Promise.all(scans.map((scan) => scan(all))),
+      this.#lazyJobs.storedOutcomes(),
+      this.#queue.listFailed(all),
+      Array.fromAsync(this.#queue.scanJobs(null).pages()),
+    ]);
+    return [pages.map(({ records }) => records), outcomes, failed.jobs, messages].flat(2).map(textOf);
+  }
+
+  /** Makes each page of a scan a request. */
+  #remoteScans(process: Process, server: string, target, remote) {
+    const request = (name: string, place: string, read: () => Promise<any>) =>
+      this.#call(process, server, { [name]: read }, name, [place]);
+    const { scans } = remote;
+    if (scans)
+      remote.scans = async () =>
+        (await scans()).map(
+          (scan, index) => (page) => request('listScannedRecords', `${index} ${page.cursor}`, () => scan(page)),
+        );
+    if (!remote.scanJobs) return;
+    remote.scanJobs = (queues) => {
+      const scan = target.scanJobs(queues);
+      let count = 0;
+      return {
+        async *pages() {
+          const pages = scan.pages();
+          const next = () => request('listScannedJobs', String((count += 1)), () => pages.next());
+          for (let page = await next(); !page.done; page = await next()) yield page.value;
+        },
+      };
+    };
+  }
+
   #remote(process: Process, server: string, target) {
     const remote = { ...target };
     for (const method of Object.getOwnPropertyNames(Object.getPrototypeOf(target))) {
@@ -138,6 +181,7 @@ export class Servers {
       remote[method] = (...args) =>
         isRequest ? this.#call(process, server, target, method, args) : target[method](...args);
     }
+    if (process !== HOST) this.#remoteScans(process, server, target, remote);
     if (target.outcomes && process !== HOST) {
       const requests = Object.entries(OUTCOME_REQUESTS).map(([method, name]) => {
         const owner = { [name]: (...args) => target.outcomes[method](...args) };
@@ -244,6 +288,7 @@ export class Servers {
       this.#watch(process, method, args, reply);
       if (isWrite && ledger.hits) this.#noteLifetimes(args[0]?.writes ?? args[0]);
       if (isWrite) this.onChange?.(request, server === 'queue');
+      if (isWrite) void this.findErased(request);
       // The lease of a lazy job is its claim.
       const claimed = method === 'reserve' ? reply.filter(({ hasLeaseClaim }) => hasLeaseClaim) : [];
       if (claimed.length > 0) this.onChange?.(claimed.map(({ receipt }) => receipt.entry.id).join(), false);

@@ -249,6 +249,12 @@ class Simulation {
       this.#actions.start({ type: 'retryUndos', options: { isLast: true } }, job);
       if (!(await this.#recover())) return;
     }
+    const erasure = ledger.actions.findLast(({ type }) => type === 'erase');
+    if (erasure && erasure.reply?.remaining.length !== 0) {
+      ledger.lastErasureAt = clock.now;
+      this.#actions.start({ type: 'erase', options: erasure.event.options });
+      if (!(await this.#recover())) return;
+    }
     const keys = new Set(ledger.jobs.flatMap(({ plan }) => plan.options.uniqueKey ?? []));
     for (const uniqueKey of keys)
       this.#actions.start({

@@ -1,4 +1,5 @@
 // The guarantees, as rules about the ledger. Each check yields its violations.
+import { erasedJobsAreGone, erasuresEnd } from '../erasure.js';
 import type { Ledger } from '../ledger.js';
 import { attemptsAreExact } from './attempts.js';
 import { batchStatesAreExact, dependentsWait } from './batch-states.js';
@@ -28,7 +29,7 @@ import { debtsArePaid, stepsStayFinished } from './steps.js';
 export const GUARANTEES = {
   'Nothing is lost': 'lost not-retryable cancelled-without-cause failed-without-cause last-push-lost',
   'Nothing is stranded':
-    'stranded batch-stranded schedule-stranded call-stranded busy-loop internal-error not-prompt not-repaired',
+    'stranded batch-stranded schedule-stranded erasure-stranded call-stranded busy-loop internal-error not-prompt not-repaired',
   'Replies are true':
     'cancel-ignored cancel-refused retry-ignored forget-ignored flush-ignored deleted-job-runs deleted-data-kept remove-ignored clear-ignored pause-ignored reschedule-ignored update-ignored unschedule-ignored signal-lost too-early too-late wrong-reply wrong-signal unknown-id parent-not-named drill-failed',
   'One owner of a key':
@@ -43,6 +44,7 @@ export const GUARANTEES = {
   'Limits hold': 'over-concurrency over-rate overtaken hook-overtaken retry-overtaken retry-unlimited',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
   'Secrets are encrypted': 'secret-stored secret-logged',
+  'Erased means gone': 'erased-data-stored erased-job-runs',
 };
 
 /** These find what has yet to happen. */
@@ -54,6 +56,7 @@ const LIVENESS = [
   lastPushesRun,
   callsReturn,
   treesAreWhole,
+  erasuresEnd,
 ];
 const SAFETY = [
   outcomesAgree,
@@ -73,6 +76,7 @@ const SAFETY = [
   badJobsFailAlone,
   workersKeepOwnJobs,
   repairsArePrompt,
+  erasedJobsAreGone,
 ];
 /** These hold only without faults. */
 const STRICT = [

@@ -23,6 +23,7 @@ export function* schedulesFire(ledger: Ledger) {
       jobs.length + rejected.length < SCHEDULE_RUNS &&
       !options.uniqueKey &&
       !isBlocked &&
+      !ledger.isErasable(event.jobs[0]) &&
       !ledger.occurred.has('unschedule')
     )
       yield broken`schedule-stranded: The schedule of ${name} stops after [${jobs}].`;

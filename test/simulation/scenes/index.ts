@@ -1,6 +1,7 @@
 import { VOCABULARY, words } from '../plan.js';
 import { blockedLoops } from './blocked-loops.js';
 import { crashes } from './crashes.js';
+import { erasure } from './erasure.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
 import { lazyJobs, lazyFaults } from './lazy-jobs.js';
@@ -42,6 +43,11 @@ export function encryptedScene(seed: number, turn: number) {
 
 export function blockedScene(seed: number, turn: number) {
   const { settings, events } = play([blockedLoops], seed, turn);
+  return { seed, settings, events };
+}
+
+export function erasureScene(seed: number) {
+  const { settings, events } = play([erasure], seed, 0);
   return { seed, settings, events };
 }
 

@@ -1,4 +1,5 @@
 // The calls that the sweep makes in a starting state. Each is an action of `actions.ts`, and concerns `job` by default.
+import { CALLBACKS } from '../actions.js';
 import type { PlannedEvent } from '../plan.js';
 
 /** `work` has created the state. `rival` is a free name for a new job. */
@@ -20,6 +21,16 @@ const pushAlike: Operation = ({ type, jobs: [job] }, name) => ({
   type,
   jobs: [{ name, class: job.class, options: job.options }],
 });
+
+/** Erases the jobs with these names. */
+const erase =
+  (namesOf: (jobs: string[]) => string[]): Operation =>
+  ({ jobs }) => ({
+    type: 'erase',
+    options: { names: namesOf(jobs.map(({ name }) => name)), isBullMq: jobs[0].class === 'bullmq' || undefined },
+  });
+
+const callbacksOf = ([first]: string[]) => CALLBACKS.map((name) => `${first}.${name}`);
 
 export const OPERATIONS: Record<string, Operation> = {
   drop: pushWith(),
@@ -55,6 +66,16 @@ export const OPERATIONS: Record<string, Operation> = {
   forget: call('forget'),
   flush: call('flush'),
   forgetMatching: call('flush', { usesFilter: true }),
+
+  erase: erase(() => ['job']),
+  /** The schedule is pushing its first job then. */
+  eraseAtRun: (work, rival) => ({ ...OPERATIONS.erase(work, rival), afterMs: 1_000 }),
+  eraseFirst: erase(() => ['first']),
+  eraseLast: erase(() => ['last']),
+  eraseChild: erase(() => ['child']),
+  eraseRival: erase(() => ['rival1']),
+  eraseCallbacks: erase(callbacksOf),
+  eraseAll: erase((jobs) => [...jobs, ...callbacksOf(jobs), 'child', 'rival1']),
 
   signal: call('signal'),
   keyedSignal: call('signal', { key: 'k' }),

@@ -52,7 +52,7 @@ const WAIT = { type: 'wait' } as const;
 const child = (plan: JobPlan, name = 'child') => ({ type: 'child', child: named(name, plan) }) as const;
 
 const JOBS: Record<string, State> = {
-  plain: { work: push(job({ maxAttempts: 2, backoff: 1 }, THROWS)), operations: 'run' },
+  plain: { work: push(job({ maxAttempts: 2, backoff: 1 }, THROWS)), operations: 'run run+erase' },
   several: {
     work: many('pushMany', [job(TRACK), named('keyed', job(KEY)), named('plain')]),
     operations: 'run',
@@ -63,7 +63,7 @@ const JOBS: Record<string, State> = {
       named('bad', job({}, { class: 'chunk', ...FAILS })),
     ]),
     settings: { hasChunks: true },
-    operations: 'run',
+    operations: 'run eraseAll',
   },
   awaited: {
     work: push(job(TRACK, { awaited: true, hasProgress: true, does: ['defer'] })),
@@ -83,37 +83,37 @@ const JOBS: Record<string, State> = {
     work: push(job(TRACK)),
     settings: { backlogMs: 3_000 },
     is: 'waiting',
-    operations: 'cancel reschedule clear',
+    operations: 'cancel reschedule clear erase',
   },
   delayed: {
     work: push(job({ ...TRACK, ...DELAY })),
     is: 'waiting',
-    operations: 'cancel cancelById removeWaiting reschedule rescheduleById promote clear',
+    operations: 'cancel cancelById removeWaiting reschedule rescheduleById promote clear erase',
   },
-  delayedUntracked: { work: push(job(DELAY)), operations: 'cancel rescheduleById' },
-  running: { work: push(job(TRACK, LONG)), operations: 'run+cancel' },
+  delayedUntracked: { work: push(job(DELAY)), operations: 'cancel rescheduleById erase' },
+  running: { work: push(job(TRACK, LONG)), operations: 'run+cancel run+erase' },
   inBackoff: {
     work: push(job({ ...TRACK, ...BACKOFF }, THROWS)),
     is: 'waiting',
-    operations: 'run cancel reschedule',
+    operations: 'run cancel reschedule erase',
   },
   failed: {
     work: push(job(TRACK, FAILS)),
     is: 'failed',
-    operations: 'run+retry rerun rerun+retry retryAll retryMatching retry+cancel forget flush forgetMatching',
+    operations: 'run+retry rerun rerun+retry retryAll retryMatching retry+cancel forget flush forgetMatching run+erase retry+erase',
   },
-  succeeded: { work: push(job(TRACK)), is: 'succeeded', operations: 'clearHistory' },
+  succeeded: { work: push(job(TRACK)), is: 'succeeded', operations: 'clearHistory run+erase' },
   chain: {
     work: many('chain', [named('first', job(TRACK)), job({}, FAILS), named('last', job(TRACK))]),
     is: 'failed',
-    operations: 'run+retry forget',
+    operations: 'run+retry forget erase eraseLast run+eraseAll',
   },
   delayedChain: {
     work: many('chain', [job({ ...TRACK, ...DELAY }), named('last', job(TRACK))]),
     is: 'waiting',
-    operations: 'cancel clear',
+    operations: 'cancel clear erase eraseLast',
   },
-  untrackedChain: { work: many('chain', [job(DELAY), named('last', job(TRACK))]), operations: 'cancel' },
+  untrackedChain: { work: many('chain', [job(DELAY), named('last', job(TRACK))]), operations: 'cancel eraseAll eraseLast' },
 };
 
 const SHORT_HISTORY = { history: { maxAgeSeconds: 2 } };
@@ -130,19 +130,19 @@ const LAZY = onOneServer({
     work: push(job({ ...TRACK, ...DELAY })),
     settings: SHORT_HISTORY,
     is: 'waiting',
-    operations: 'cancel reschedule removeWaiting clear awaitResult',
+    operations: 'cancel reschedule removeWaiting clear awaitResult erase',
   },
   /** It ends a moment after the operation, and before its run is long enough for a record. */
   lazyRunning: {
     work: push(job({ ...TRACK, delaySeconds: 0.8 }, { ms: 240 })),
     settings: SHORT_HISTORY,
     is: 'running',
-    operations: 'run+cancel awaitResult',
+    operations: 'run+cancel awaitResult run+erase',
   },
   lazyWithProgress: {
     work: push(job({ ...TRACK, maxAttempts: 3, delaySeconds: 1.1 }, { hasProgress: true })),
     settings: { ...SHORT_HISTORY, ...FAR_OPERATOR },
-    operations: 'run+readStatus',
+    operations: 'run+readStatus run+erase',
   },
   lazyFailing: {
     work: push(job({ ...TRACK, maxAttempts: 3, backoff: 1 }, THROWS)),
@@ -153,12 +153,12 @@ const LAZY = onOneServer({
     work: many('pushMany', [named('first', job({}, LONG)), job({ ...TRACK, maxAttempts: 3 })]),
     settings: { ...SHORT_HISTORY, workers: 1, concurrency: 1, prefetch: 2 },
     is: 'waiting',
-    operations: 'run cancel',
+    operations: 'run cancel erase',
   },
   lazyChunk: {
     work: push(job({ ...TRACK, maxAttempts: 3, delaySeconds: 0.8 }, { class: 'chunk' })),
     settings: { ...SHORT_HISTORY, hasChunks: true },
-    operations: 'run+cancel',
+    operations: 'run+cancel erase',
   },
   /** Its successes are outcomes and records. */
   lazyHistory: {
@@ -169,14 +169,14 @@ const LAZY = onOneServer({
       named('last', job(TRACK, { ms: 90, hasProgress: true })),
     ]),
     settings: { history: { maxCount: 2 } },
-    operations: 'run+listHistory clearHistory',
+    operations: 'run+listHistory clearHistory eraseAll',
   },
   /** Its own retention gives it a record from its push on. */
   notLazy: { work: push(job({ track: { retentionSeconds: 600 } }, LONG)), operations: 'run+cancel' },
 });
 
 const KEYS: Record<string, State> = {
-  keyed: { work: push(job(KEY, LONG)), operations: 'run+drop join replace' },
+  keyed: { work: push(job(KEY, LONG)), operations: 'run+drop join replace erase' },
   keyedWaiting: {
     work: push(job({ ...KEY, ...TRACK })),
     settings: { backlogMs: 3_000 },
@@ -186,7 +186,7 @@ const KEYS: Record<string, State> = {
   keyedDelayed: {
     work: push(job({ ...KEY, ...TRACK, ...DELAY })),
     is: 'waiting',
-    operations: 'drop join replace+replace cancel+drop reschedule clear+drop',
+    operations: 'drop join replace+replace cancel+drop reschedule clear+drop erase+drop',
   },
   keyedRunning: {
     work: push(job({ ...KEY, ...TRACK }, LONG)),
@@ -197,7 +197,7 @@ const KEYS: Record<string, State> = {
     work: push(job({ ...KEY, ...TRACK }, LONG)),
     after: 'replace',
     is: 'running',
-    operations: 'replace cancel cancelRival clear',
+    operations: 'replace cancel cancelRival clear erase eraseRival eraseAll',
   },
   keyedInBackoff: {
     work: push(job({ ...KEY, ...BACKOFF, onDuplicate: 'replace' }, THROWS)),
@@ -207,12 +207,12 @@ const KEYS: Record<string, State> = {
   keyedFailed: {
     work: push(job({ ...KEY, ...TRACK }, { ...FAILS, ms: 300 })),
     is: 'failed',
-    operations: 'run+drop retry+drop rerun+drop retry+lateDrop retryAll drop+retry',
+    operations: 'run+drop retry+drop rerun+drop retry+lateDrop retryAll drop+retry erase+drop',
   },
   keyedParked: {
     work: push(withSteps([UNDOABLE, SLEEP, RUN], KEY)),
     is: 'waiting',
-    operations: 'run+drop dropUntracked join replace cancel+drop',
+    operations: 'run+drop dropUntracked join replace cancel+drop erase+drop',
   },
   keyedFailedSteps: {
     work: push(withSteps([UNDOABLE, FAILING], KEY)),
@@ -222,12 +222,12 @@ const KEYS: Record<string, State> = {
   debounced: {
     work: push(job(DEBOUNCE)),
     is: 'waiting',
-    operations: 'run debounce cancel+debounce reschedule clear',
+    operations: 'run debounce cancel+debounce reschedule clear run+erase',
   },
   debouncedRunning: {
     work: push(job({ debounce: { key: 'a', seconds: 0.3 } }, { ms: 4_000 })),
     is: 'running',
-    operations: 'debounce',
+    operations: 'debounce debounce+eraseAll',
   },
   debouncedFailed: {
     work: push(job({ debounce: { key: 'a', seconds: 0.3 } }, FAILS)),
@@ -240,29 +240,29 @@ const STEPS: Record<string, State> = {
   inStep: {
     work: push(withSteps([UNDOABLE, { ...UNDOABLE, ...LONG, checkpoint: true }])),
     is: 'running',
-    operations: 'run cancel',
+    operations: 'run cancel run+erase',
   },
   stepInBackoff: {
     work: push(withSteps([UNDOABLE, { ...RUN, ...THROWS, retries: LONG_BACKOFF }])),
-    operations: 'run cancel',
+    operations: 'run cancel erase',
   },
   woken: {
     work: push(withSteps([UNDOABLE, WAIT])),
     settings: { workers: 1, concurrency: 1 },
     after: 'occupy signal',
     is: 'waiting',
-    operations: 'cancel clear',
+    operations: 'cancel clear erase',
   },
-  sleeping: { work: push(withSteps([UNDOABLE, SLEEP, RUN])), is: 'waiting', operations: 'run cancel clear' },
+  sleeping: { work: push(withSteps([UNDOABLE, SLEEP, RUN])), is: 'waiting', operations: 'run cancel clear run+erase' },
   awaitingSignal: {
     work: push(withSteps([UNDOABLE, WAIT, RUN])),
     is: 'waiting',
-    operations: 'run+signal signalElsewhere cancel cancelElsewhere removeWaiting clear signal+cancel',
+    operations: 'run+signal signalElsewhere cancel cancelElsewhere removeWaiting clear signal+cancel erase',
   },
   awaitingSignals: {
     work: push(withSteps([WAIT, { ...WAIT, seconds: 3 }])),
     is: 'waiting',
-    operations: 'keyedSignal+keyedSignal cancel',
+    operations: 'keyedSignal+keyedSignal cancel keyedSignal+erase',
   },
   pastDeadline: {
     work: push(withSteps([UNDOABLE, WAIT])),
@@ -272,24 +272,24 @@ const STEPS: Record<string, State> = {
   stopping: {
     work: push(withSteps([UNDOABLE, { ...RUN, undo: LONG }, FAILING])),
     is: 'running',
-    operations: 'run cancel',
+    operations: 'run cancel erase',
   },
   failedStep: {
     work: push(withSteps([RUN, FAILING])),
     is: 'failed',
-    operations: 'run+retry forget flush forgetSteps+retry',
+    operations: 'run+retry forget flush forgetSteps+retry run+erase',
   },
-  undone: { work: push(withSteps([UNDOABLE, FAILING])), is: 'failed', operations: 'retry retryAll forget' },
+  undone: { work: push(withSteps([UNDOABLE, FAILING])), is: 'failed', operations: 'retry retryAll forget erase' },
   owingUndo: {
     work: push(withSteps([BAD_UNDO, FAILING])),
     is: 'failed',
-    operations: 'run retry retryUndos forget flush forgetSteps',
+    operations: 'run retry retryUndos forget flush forgetSteps erase',
   },
   cancelledOwingUndo: {
     work: push(withSteps([BAD_UNDO, WAIT])),
     after: 'cancel',
     is: 'cancelled',
-    operations: 'retryUndos forgetSteps',
+    operations: 'retryUndos forgetSteps erase',
   },
   gainingSteps: { work: push(job(DELAY, { class: 'gains-steps' })), operations: 'deploy' },
 };
@@ -298,22 +298,22 @@ const FAMILIES: Record<string, State> = {
   awaitingChild: {
     work: push(withSteps([UNDOABLE, child(job({}, LONG))])),
     is: 'waiting',
-    operations: 'run cancel cancelChild',
+    operations: 'run cancel cancelChild run+erase eraseChild',
   },
   childInBackoff: {
     work: push(withSteps([UNDOABLE, child(job(LONG_BACKOFF, THROWS))])),
     is: 'waiting',
-    operations: 'cancel cancelChild clear',
+    operations: 'cancel cancelChild clear eraseAll',
   },
   awaitingParkedChild: {
     work: push(withSteps([UNDOABLE, child(withSteps([UNDOABLE, WAIT]))])),
     is: 'waiting',
-    operations: 'signalChild cancel cancelChild clear',
+    operations: 'signalChild cancel cancelChild clear erase eraseChild',
   },
   failedChild: {
     work: push(withSteps([RUN, child(job({}, FAILS))])),
     is: 'failed',
-    operations: 'run retry retryChild retryAll forget',
+    operations: 'run retry retryChild retryAll forget run+erase eraseChild',
   },
   undoneWithChild: {
     work: push(withSteps([UNDOABLE, child(withSteps([UNDOABLE, FAILING]))])),
@@ -328,12 +328,12 @@ const FAMILIES: Record<string, State> = {
       ]),
     ),
     is: 'failed',
-    operations: 'run+retry',
+    operations: 'run+retry erase',
   },
   childOwingUndo: {
     work: push(withSteps([UNDOABLE, child(withSteps([BAD_UNDO, FAILING]))])),
     is: 'failed',
-    operations: 'retry retryChildUndos+retry forget',
+    operations: 'retry retryChildUndos+retry forget erase',
   },
   childOwingUndoTwice: {
     work: push(
@@ -359,7 +359,7 @@ const BATCHES: Record<string, State> = {
   batch: {
     work: many('batch', [job(TRACK), named('other')]),
     is: 'succeeded',
-    operations: 'run removeBatch',
+    operations: 'run removeBatch run+eraseAll erase',
   },
   openBatch: {
     work: many('batch', [job(), named('added', job(TRACK))], { open: true, openMs: 300 }),
@@ -371,12 +371,12 @@ const BATCHES: Record<string, State> = {
       named('other', job({}, { ms: 900 })),
       named('last', withSteps([WAIT])),
     ]),
-    operations: 'run',
+    operations: 'run eraseAll',
   },
   keyedBatch: { work: many('batch', [job(KEY)]), operations: 'run+drop' },
   chainedBatch: {
     work: many('batch', [job(), named('next', job(TRACK, { follows: true }))]),
-    operations: 'run',
+    operations: 'run eraseAll',
   },
   lateBatch: {
     work: many('batch', [job({}, LONG)], { deadlineSeconds: 2, retentionSeconds: 600 }),
@@ -384,26 +384,26 @@ const BATCHES: Record<string, State> = {
   },
   delayedMember: {
     work: many('batch', [job({ ...TRACK, ...DELAY })]),
-    operations: 'cancel cancelBatch clear',
+    operations: 'cancel cancelBatch clear erase eraseAll eraseCallbacks',
   },
-  untrackedMember: { work: many('batch', [job(DELAY)]), operations: 'cancel cancelBatch clear' },
+  untrackedMember: { work: many('batch', [job(DELAY)]), operations: 'cancel cancelBatch clear erase eraseAll' },
   parkedMember: {
     work: many('batch', [withSteps([UNDOABLE, WAIT])]),
     is: 'waiting',
-    operations: 'cancel cancelBatch signal',
+    operations: 'cancel cancelBatch signal erase eraseAll',
   },
   failedMember: {
     work: many('batch', [job(TRACK, FAILS)]),
     is: 'failed',
-    operations: 'run+retryBatch retry rerun+retryBatch forget+retryBatch retryBatch+forget flush+retry',
+    operations: 'run+retryBatch retry rerun+retryBatch forget+retryBatch retryBatch+forget flush+retry run+eraseAll erase+retryBatch',
   },
   failedUntrackedMember: {
     work: many('batch', [job({}, { does: ['fail', 'fail'] }), named('other')]),
     is: 'failed',
     operations:
-      'run+retry retryBatch+retryBatch rerun+retryBatch retryBatch+rerun run+forget forget+retryBatch',
+      'run+retry retryBatch+retryBatch rerun+retryBatch retryBatch+rerun run+forget forget+retryBatch erase+retryBatch',
   },
-  flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch flush+retryBatch' },
+  flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch flush+retryBatch erase eraseFirst eraseLast run+eraseAll' },
   /** After its retry, the member is still at work when a timer repairs the report of its failure. */
   failedLongMember: {
     work: many('flow', [
@@ -416,18 +416,18 @@ const BATCHES: Record<string, State> = {
   runningFlow: {
     work: many('flow', [job(TRACK, LONG), named('last', job({ ...TRACK, after: ['job'], runAnyway: true }))]),
     is: 'running',
-    operations: 'cancel cancelBatch',
+    operations: 'cancel cancelBatch erase eraseLast eraseAll',
   },
 };
 
 const SCHEDULES: Record<string, State> = {
-  schedule: { work: schedule(job()), operations: 'run runNow suspend unschedule' },
+  schedule: { work: schedule(job()), operations: 'run runNow suspend unschedule erase eraseAtRun' },
   exclusiveSchedule: { work: schedule(job({}, LONG), { overlap: 'skip' }), operations: 'run' },
   keyedSchedule: { work: schedule(job(KEY)), operations: 'run' },
   missedSchedule: {
     work: schedule(job(), { missed: 'all' }),
     settings: { backlogMs: 7_000 },
-    operations: 'run',
+    operations: 'run erase',
   },
 };
 
@@ -449,7 +449,7 @@ const LIMITS: Record<string, State> = {
     work: pair({ ...GROUP, ...TRACK }, { ...FAILS, hookMs: 300 }),
     settings: ORDERED,
     needsGroups: true,
-    operations: 'run pauseGroup clearGroup',
+    operations: 'run pauseGroup clearGroup erase',
   },
   keyedInGroup: {
     work: push(job({ ...KEY, ...TRACK, ...GROUP }, LONG)),
@@ -470,13 +470,13 @@ const tree = (first: JobPlan, parent = {}) =>
 const BULLMQ: Record<string, State> = {
   bullDelayed: {
     work: bull({ jobId: 'a', delay: 3_000 }),
-    operations: 'run+add remove+add removeAll drain+add',
+    operations: 'run+add remove+add removeAll drain+add erase+add',
   },
-  bullRunning: { work: bull({ attempts: 2 }, { ...LONG, ...THROWS }), operations: 'removeAll' },
+  bullRunning: { work: bull({ attempts: 2 }, { ...LONG, ...THROWS }), operations: 'removeAll erase' },
   bullFailed: {
     work: bull({ jobId: 'a' }, FAILS),
     is: 'failed',
-    operations: 'run+retryJobs remove+add retryJob cleanFailed+add',
+    operations: 'run+retryJobs remove+add retryJob cleanFailed+add erase',
   },
   bullRemoved: { work: bull({ jobId: 'a', removeOnComplete: true }), operations: 'run+add' },
   bullDeduplicated: {
@@ -510,16 +510,16 @@ const BULLMQ: Record<string, State> = {
   bullCompleted: {
     work: bull({ jobId: 'a' }),
     is: 'succeeded',
-    operations: 'retryCompleted cleanCompleted+add',
+    operations: 'retryCompleted cleanCompleted+add run+erase',
   },
   /** A broker has no trees. The native flows cover their requests to a separate store. */
   bullTree: { work: tree(bullJob(), { jobId: 'a' }), profiles: 'one-server', operations: 'run' },
-  bullTreeDelayed: { work: tree(bullJob({ delay: 3_000 })), profiles: 'one-server', operations: 'removeJob' },
+  bullTreeDelayed: { work: tree(bullJob({ delay: 3_000 })), profiles: 'one-server', operations: 'removeJob eraseAll' },
   /** On a broker, its timer pushes each job, like that of a native schedule. */
   bullScheduler: {
     profiles: 'one-server separate-store',
     work: schedule(bullJob(), { method: 'upsertJobScheduler' }),
-    operations: 'run upsertAgain removeScheduler',
+    operations: 'run upsertAgain removeScheduler erase',
   },
 };
 

@@ -47,7 +47,7 @@ function storyOf(name: string, state: State, operation: string, profile: string)
 export const ROWS: Story[][] = Object.entries(STATES).flatMap(([name, state]) =>
   words(state.operations).map((operation) =>
     (state.profiles ? words(state.profiles) : VOCABULARY.profiles)
-      .filter((profile) => profile !== 'broker' || !state.needsGroups)
+      .filter((profile) => profile !== 'broker' || !(state.needsGroups || operation.includes('erase')))
       .map((profile) => storyOf(name, state, operation, profile)),
   ),
 );
