@@ -16,7 +16,7 @@ export const filterOf = ({ isBullMq }: { isBullMq?: true }) =>
 const isClean = ({ type, reply }: Action) => type === 'erase' && reply?.remaining.length === 0;
 const isBlocked = ({ reply }: Action) => reply?.remaining.some(({ reason }) => LASTING.includes(reason));
 
-/** Repeats the call until nothing remains, and retries the undos that it names. A call that hangs is overtaken. */
+/** Repeats the call until nothing remains, and deals with the undos that it names. A call that hangs is overtaken. */
 export async function eraseUntilGone(ledger: Ledger, event: PlannedEvent, start: (event, job?) => unknown) {
   await moveTo(HOST);
   const calls = () => ledger.actions.filter((action) => action.event.options === event.options);
@@ -30,7 +30,8 @@ export async function eraseUntilGone(ledger: Ledger, event: PlannedEvent, start:
     const reply = own.at(-1)?.reply;
     if (!reply) by = `ops${100 + ledger.actions.length}`;
     for (const { id, reason } of reply?.remaining ?? [])
-      if (reason === 'undo-failed') start({ type: 'retryUndos', by }, ledger.withId(id)[0]);
+      for (const job of reason === 'undo-failed' ? ledger.withId(id) : [])
+        if (job.owed.length > 0) start({ type: job.isUncertain ? 'forgetSteps' : 'retryUndos', by }, job);
   }
   ledger.erasures -= 1;
 }
@@ -61,12 +62,26 @@ export async function findErased(ledger: Ledger, dump: () => Promise<string[]>, 
       if (job && goneAt(ledger, job.plan) <= at) ledger.traces.push({ job, at, line });
 }
 
+/** Exception: a process that has stood still since before the clean result, or a request that is as late, can still finish its work. */
+function mayComeLate(ledger: Ledger, job: Job, time: number) {
+  const gone = goneAt(ledger, job.plan);
+  return ledger.faults.some(
+    ({ type, at, ms }) =>
+      /freeze|slow|late-request/.test(type) && ms >= ledger.leaseMs && at < gone && gone < at + ms && at + ms <= time + 1_000,
+  );
+}
+
+/** Exception: a parent outside the filter keeps its own error, which quotes that of its child. */
+const isErrorOfParent = (ledger: Ledger, job: Job, line: string) =>
+  !ledger.isErasable(job.root.plan) && line.includes('StepFailedException');
+
 export function* erasedJobsAreGone(ledger: Ledger) {
   for (const { job, at, line } of ledger.traces)
-    if (goneAt(ledger, job.plan) <= at)
+    if (goneAt(ledger, job.plan) <= at && !mayComeLate(ledger, job, at) && !isErrorOfParent(ledger, job, line))
       yield broken`erased-data-stored: At ${at} ms, a server has data of the erased ${job}: ${line.slice(0, 400)}`;
   for (const { job, at } of ledger.actions.some(isClean) ? ledger.runs : [])
-    if (at > goneAt(ledger, job.plan)) yield broken`erased-job-runs: ${job} starts after its erasure.`;
+    if (at > goneAt(ledger, job.plan) && !mayComeLate(ledger, job, at))
+      yield broken`erased-job-runs: ${job} starts after its erasure.`;
 }
 
 export function* erasuresEnd(ledger: Ledger) {

@@ -339,7 +339,7 @@ export class Ledger {
   }
 
   /** Whether a job or one of its ancestors matches the filter of `erase()`. */
-  isErasable({ name }: JobPlan) {
+  isErasable({ name }: Pick<JobPlan, 'name'>) {
     return this.#erasable.has(name);
   }
 

@@ -74,6 +74,7 @@ export class Observer {
     if (status === null && job.plan.options.uniqueKey && !isTracked(job.plan) && isOpen(job.state))
       job.statuses.length = 0;
     // BullMQ's `remove()` can delete a waiting job and its status in one commit, without cancelling it first.
+    // Nor does `erase()` cancel the status of a job that is held in a flow.
     // A push that meets the key of another job also deletes its own status, and may create it again.
     const isPushed = Math.min(job.storedAt, job.push.endedAt) < Infinity;
     if (
@@ -81,7 +82,7 @@ export class Observer {
       job.hasStatus &&
       job.state === 'waiting' &&
       isPushed &&
-      ledger.had(job, /^remove$/)
+      ledger.had(job, /^(remove|erase)$/)
     )
       job.statuses.push({ at: clock.now, state: 'cancelled' });
     if (status === null && isUnknownTooSoon(ledger, job, askedAt, clock.now))

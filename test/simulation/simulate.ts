@@ -342,6 +342,8 @@ class Simulation {
           jobs.some(isContested)
         )
           continue;
+        // Exception: a call that has left a job, or that another has overtaken, keeps the ids for the next call.
+        if (days === 2 && kind.startsWith('erasure:')) continue;
         // Exception: a small record stands guard if a message of a child may be left.
         if (days === 2 && value.includes('mayReturn')) continue;
         // So does the outcome of a child whose parent has ended while it was written.

@@ -50,7 +50,7 @@ class Erasure {
   readonly #selection: Selection;
   readonly #connection: QueueConnection;
   readonly #options: BulkOptions;
-  readonly #messages: MessageScan;
+  #messages: MessageScan;
   /** These two are null without a state store. */
   readonly #records: RecordScan | null = null;
   readonly #marks: Marks | null = null;
@@ -143,14 +143,16 @@ class Erasure {
       for (const id of (await parking.readJournal(parent)).children) {
         const { value: outcome } = await children.outcomes.read(id);
         if (outcome === null) continue;
-        const child = selection.add(id, outcome.queue ?? queue, { isTracked: true, parent });
-        if (outcome.state !== 'succeeded')
-          selection.add(id, child.queue, { hasSteps: true }).failedIn ??= { queue: child.queue };
+        const hasSteps = outcome.state !== 'succeeded';
+        selection.add(id, outcome.queue ?? queue, { isTracked: true, parent, hasSteps });
       }
     };
+    const size = selection.targets.size;
     await this.#records?.readChildren(new Set(parents.map(({ id }) => id)));
     for (const part of inParts(parents, { maxCount: AT_ONCE })) await Promise.all(part.map(addFromJournal));
     for (const { id } of parents) this.#parents.add(id);
+    // The last scan has passed over the message of a child that does not match. It may still be stored after the child's end.
+    if (selection.targets.size > size) await (this.#messages = this.#messages.anew()).read();
     return true;
   }
 

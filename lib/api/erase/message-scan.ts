@@ -62,6 +62,11 @@ export class MessageScan {
       await this.#readFailed(this.#backend, queue, (job) => entryOf(job) === null);
   }
 
+  /** Returns a scan that begins again. */
+  anew(): MessageScan {
+    return new MessageScan(this.#selection, this.#backend, this.#signal);
+  }
+
   async #readFailed(
     backend: FailedJobsBackend,
     queue: string | undefined,

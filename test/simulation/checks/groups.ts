@@ -71,10 +71,13 @@ export function* batchesEnd(ledger: Ledger) {
     // A batch can fail and recover between two reads of its status, so only its callback may show that.
     if ((hasFailed || onFailure) && !mayFail)
       yield broken`batch-failed: The ${push.type} of ${jobs} fails, although all succeeded in time.`;
+    // An erasure drops a callback that has not been pushed.
+    const differs = (name: string, count: number, isDue: boolean) =>
+      count !== Number(isDue) && !(count === 0 && ledger.isErasable({ name: `${push.event.jobs[0].name}.${name}` }));
     if (
-      onSuccess !== Number(state === 'succeeded') ||
-      onFinish !== Number(hasFailed || state !== 'running') ||
-      ((state === 'failed' || (hasFailed && !push.event.options.deadlineSeconds)) && onFailure !== 1)
+      differs('onSuccess', onSuccess, state === 'succeeded') ||
+      differs('onFinish', onFinish, hasFailed || state !== 'running') ||
+      ((state === 'failed' || (hasFailed && !push.event.options.deadlineSeconds)) && differs('onFailure', onFailure, true))
     )
       yield broken`wrong-callback: The callbacks of the ${push.type} of ${jobs} do not fit its state, ${state}.`;
   }
