@@ -139,7 +139,8 @@ export class Actions {
     const job = isOnJob ? target : undefined;
     if (isOnJob && (!job || (type.endsWith('-batch') && !job.push.batch))) return;
     if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
-    if (type === 'erase') return void eraseUntilGone(ledger, event, (call, debtor) => this.#perform(call, debtor));
+    if (type === 'erase')
+      return void eraseUntilGone(ledger, event, (call, debtor) => this.#perform(call, debtor));
     if (type in RESUMES && type !== 'removeAll')
       runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
     const earlier =

@@ -77,7 +77,10 @@ export async function auditHistory(ledger: Ledger, { admin }: QueueClient, queue
       // Exception: a cancelled job is listed when it has left its queue, and a fault can keep its worker from noting that.
       if (!ledger.mayBeDropped(job, clock.now) && !(state === 'cancelled' && ledger.isDisturbed(job)))
         ledger.report(broken`dropped-too-soon: ${job} is not in the history.`);
-    const isOnlyTrimmed = state === 'succeeded' && !mayExpire && !['wipeHistory', 'erase'].some((type) => ledger.occurred.has(type));
+    const isOnlyTrimmed =
+      state === 'succeeded' &&
+      !mayExpire &&
+      !['wipeHistory', 'erase'].some((type) => ledger.occurred.has(type));
     if (isOnlyTrimmed && ids.length < Math.min(maxCount, ended.length))
       ledger.report(broken`dropped-too-soon: The history keeps only ${ids.length} successes.`);
   }

@@ -30,7 +30,8 @@ function objectOf({ ledger, bull, job }: Given) {
 
 /** These return the id of each job. */
 export const BULLMQ_ADDS: Record<string, (given: Given) => Promise<string[]>> = {
-  addBulk: async ({ ledger, bull, plans }) => (await bull.addBulk(plans.map((plan) => sourceOf(ledger, plan)))).map(({ id }) => id),
+  addBulk: async ({ ledger, bull, plans }) =>
+    (await bull.addBulk(plans.map((plan) => sourceOf(ledger, plan)))).map(({ id }) => id),
   /** The last job is the parent of the others. */
   async addFlow({ ledger, flowProducer, plans }) {
     const nodes: FlowJob[] = plans.map((plan) => ({ ...sourceOf(ledger, plan), queueName: 'bull' }));

@@ -7,6 +7,8 @@ import type { Servers } from './servers.js';
 function deletionOf(ledger: Ledger, job: Job): number | undefined {
   const { endedAt } =
     job.failures.find((each) => ledger.had(job, /^(forget|flush)$/, each.endedAt, each.endedAt)) ?? {};
+  // An erasure has its own rules.
+  if (ledger.isErasable(job.plan)) return undefined;
   if (endedAt === undefined || endedAt === Infinity || ledger.mayBeEvicted(job)) return undefined;
   // Exception: a second message of a deleted job joins the failed jobs again, or looks like a retry.
   if (job.tags.has('copy') || job.tags.has('late-request')) return undefined;

@@ -67,7 +67,11 @@ function mayComeLate(ledger: Ledger, job: Job, time: number) {
   const gone = goneAt(ledger, job.plan);
   return ledger.faults.some(
     ({ type, at, ms }) =>
-      /freeze|slow|late-request/.test(type) && ms >= ledger.leaseMs && at < gone && gone < at + ms && at + ms <= time + 1_000,
+      /freeze|slow|late-request/.test(type) &&
+      ms >= ledger.leaseMs &&
+      at < gone &&
+      gone < at + ms &&
+      at + ms <= time + 1_000,
   );
 }
 
@@ -77,7 +81,11 @@ const isErrorOfParent = (ledger: Ledger, job: Job, line: string) =>
 
 export function* erasedJobsAreGone(ledger: Ledger) {
   for (const { job, at, line } of ledger.traces)
-    if (goneAt(ledger, job.plan) <= at && !mayComeLate(ledger, job, at) && !isErrorOfParent(ledger, job, line))
+    if (
+      goneAt(ledger, job.plan) <= at &&
+      !mayComeLate(ledger, job, at) &&
+      !isErrorOfParent(ledger, job, line)
+    )
       yield broken`erased-data-stored: At ${at} ms, a server has data of the erased ${job}: ${line.slice(0, 400)}`;
   for (const { job, at } of ledger.actions.some(isClean) ? ledger.runs : [])
     if (at > goneAt(ledger, job.plan) && !mayComeLate(ledger, job, at))

@@ -271,12 +271,14 @@ export class Handlers {
     } else if (type === 'child') {
       const Child = this.classes[version][child.class ?? 'plain'];
       const instance = new Child({ name: child.name, parent: job.id, pin: this.ledger.secretOf(child) });
-      const result = await this.#record(job, step, steps.job(name, instance, this.ledger.optionsOf(child))).catch(
-        (error) => {
-          this.#receive(delivery, error.cause?.message, 'from-child');
-          throw error;
-        },
-      );
+      const result = await this.#record(
+        job,
+        step,
+        steps.job(name, instance, this.ledger.optionsOf(child)),
+      ).catch((error) => {
+        this.#receive(delivery, error.cause?.message, 'from-child');
+        throw error;
+      });
       this.#receive(delivery, result, 'from-child');
       if (!this.ledger.named(child.name).some(({ results }) => results.some(({ value }) => value === result)))
         this.ledger.report(broken`wrong-result: ${job} got a result that its child never returned.`);
@@ -335,7 +337,8 @@ export class Handlers {
     const isTaken =
       this.ledger.charges.has(idempotencyKey) ||
       [...this.ledger.charges.values()].some((each) => each !== charge && each.undoKey === idempotencyKey);
-    const isOwn = charge?.run.step === step && receipt.secret === this.ledger.secret(`value of ${step.name}`, job.plan);
+    const isOwn =
+      charge?.run.step === step && receipt.secret === this.ledger.secret(`value of ${step.name}`, job.plan);
     if (!isOwn || isTaken || (charge.undoKey ??= idempotencyKey) !== idempotencyKey)
       return this.ledger.report(
         broken`wrong-undo: The undo of ${step.name} of ${job} gets a wrong value or key.`,

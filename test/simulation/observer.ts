@@ -106,6 +106,7 @@ export class Observer {
 
   /** The jobs with dependencies are always tracked, and their ids come last. */
   async #readFlowIds({ event: { jobs }, reply }: Action) {
+    if (jobs.some((plan) => this.ledger.isErasable(plan))) return;
     const roots = jobs.filter(({ options }) => !jobs.some(({ name }) => options.after?.includes(name)));
     for (const id of reply.slice(roots.length))
       if (!this.ledger.withId(id)[0]?.hasStatus) await this.#expectKnown(id, `A job after ${roots[0].name}`);

@@ -156,7 +156,8 @@ export class Servers {
     if (scans)
       remote.scans = async () =>
         (await scans()).map(
-          (scan, index) => (page) => request('listScannedRecords', `${index} ${page.cursor}`, () => scan(page)),
+          (scan, index) => (page) =>
+            request('listScannedRecords', `${index} ${page.cursor}`, () => scan(page)),
         );
     if (!remote.scanJobs) return;
     remote.scanJobs = (queues) => {

@@ -73,11 +73,13 @@ export function* batchesEnd(ledger: Ledger) {
       yield broken`batch-failed: The ${push.type} of ${jobs} fails, although all succeeded in time.`;
     // An erasure drops a callback that has not been pushed.
     const differs = (name: string, count: number, isDue: boolean) =>
-      count !== Number(isDue) && !(count === 0 && ledger.isErasable({ name: `${push.event.jobs[0].name}.${name}` }));
+      count !== Number(isDue) &&
+      !(count === 0 && ledger.isErasable({ name: `${push.event.jobs[0].name}.${name}` }));
     if (
       differs('onSuccess', onSuccess, state === 'succeeded') ||
       differs('onFinish', onFinish, hasFailed || state !== 'running') ||
-      ((state === 'failed' || (hasFailed && !push.event.options.deadlineSeconds)) && differs('onFailure', onFailure, true))
+      ((state === 'failed' || (hasFailed && !push.event.options.deadlineSeconds)) &&
+        differs('onFailure', onFailure, true))
     )
       yield broken`wrong-callback: The callbacks of the ${push.type} of ${jobs} do not fit its state, ${state}.`;
   }

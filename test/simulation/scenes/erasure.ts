@@ -52,7 +52,12 @@ export function erasure(scene: Scene) {
     (rate) => ({ type: 'pushMany', jobs: scene.some(2, 3, () => plain(rate)) }),
     (rate) => ({ type: 'push', jobs: [withSteps(rate)] }),
     (rate) => ({ type: 'chain', jobs: scene.some(2, 3, () => any(rate)) }),
-    (rate) => group('batch', scene.some(1, 3, () => any(rate)), rate),
+    (rate) =>
+      group(
+        'batch',
+        scene.some(1, 3, () => any(rate)),
+        rate,
+      ),
     (rate) => {
       const jobs = scene.some(2, 3, () => any(rate));
       for (const [index, { options }] of jobs.entries())

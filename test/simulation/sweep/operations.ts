@@ -27,7 +27,10 @@ const erase =
   (namesOf: (jobs: string[]) => string[]): Operation =>
   ({ jobs }) => ({
     type: 'erase',
-    options: { names: namesOf(jobs.map(({ name }) => name)), isBullMq: jobs[0].class === 'bullmq' || undefined },
+    options: {
+      names: namesOf(jobs.map(({ name }) => name)),
+      isBullMq: jobs[0].class === 'bullmq' || undefined,
+    },
   });
 
 const callbacksOf = ([first]: string[]) => CALLBACKS.map((name) => `${first}.${name}`);

@@ -100,7 +100,8 @@ const JOBS: Record<string, State> = {
   failed: {
     work: push(job(TRACK, FAILS)),
     is: 'failed',
-    operations: 'run+retry rerun rerun+retry retryAll retryMatching retry+cancel forget flush forgetMatching run+erase retry+erase',
+    operations:
+      'run+retry rerun rerun+retry retryAll retryMatching retry+cancel forget flush forgetMatching run+erase retry+erase',
   },
   succeeded: { work: push(job(TRACK)), is: 'succeeded', operations: 'clearHistory run+erase' },
   chain: {
@@ -113,7 +114,10 @@ const JOBS: Record<string, State> = {
     is: 'waiting',
     operations: 'cancel clear erase eraseLast',
   },
-  untrackedChain: { work: many('chain', [job(DELAY), named('last', job(TRACK))]), operations: 'cancel eraseAll eraseLast' },
+  untrackedChain: {
+    work: many('chain', [job(DELAY), named('last', job(TRACK))]),
+    operations: 'cancel eraseAll eraseLast',
+  },
 };
 
 const SHORT_HISTORY = { history: { maxAgeSeconds: 2 } };
@@ -253,7 +257,11 @@ const STEPS: Record<string, State> = {
     is: 'waiting',
     operations: 'cancel clear erase',
   },
-  sleeping: { work: push(withSteps([UNDOABLE, SLEEP, RUN])), is: 'waiting', operations: 'run cancel clear run+erase' },
+  sleeping: {
+    work: push(withSteps([UNDOABLE, SLEEP, RUN])),
+    is: 'waiting',
+    operations: 'run cancel clear run+erase',
+  },
   awaitingSignal: {
     work: push(withSteps([UNDOABLE, WAIT, RUN])),
     is: 'waiting',
@@ -279,7 +287,11 @@ const STEPS: Record<string, State> = {
     is: 'failed',
     operations: 'run+retry forget flush forgetSteps+retry run+erase',
   },
-  undone: { work: push(withSteps([UNDOABLE, FAILING])), is: 'failed', operations: 'retry retryAll forget erase' },
+  undone: {
+    work: push(withSteps([UNDOABLE, FAILING])),
+    is: 'failed',
+    operations: 'retry retryAll forget erase',
+  },
   owingUndo: {
     work: push(withSteps([BAD_UNDO, FAILING])),
     is: 'failed',
@@ -300,6 +312,8 @@ const FAMILIES: Record<string, State> = {
     is: 'waiting',
     operations: 'run cancel cancelChild run+erase eraseChild',
   },
+  /** Its child does not match an erasure, and ends just before that. */
+  afterChild: { work: push(withSteps([child(job({}, { ms: 900 })), WAIT])), operations: 'run+erase' },
   childInBackoff: {
     work: push(withSteps([UNDOABLE, child(job(LONG_BACKOFF, THROWS))])),
     is: 'waiting',
@@ -386,7 +400,10 @@ const BATCHES: Record<string, State> = {
     work: many('batch', [job({ ...TRACK, ...DELAY })]),
     operations: 'cancel cancelBatch clear erase eraseAll eraseCallbacks',
   },
-  untrackedMember: { work: many('batch', [job(DELAY)]), operations: 'cancel cancelBatch clear erase eraseAll' },
+  untrackedMember: {
+    work: many('batch', [job(DELAY)]),
+    operations: 'cancel cancelBatch clear erase eraseAll',
+  },
   parkedMember: {
     work: many('batch', [withSteps([UNDOABLE, WAIT])]),
     is: 'waiting',
@@ -395,7 +412,8 @@ const BATCHES: Record<string, State> = {
   failedMember: {
     work: many('batch', [job(TRACK, FAILS)]),
     is: 'failed',
-    operations: 'run+retryBatch retry rerun+retryBatch forget+retryBatch retryBatch+forget flush+retry run+eraseAll erase+retryBatch',
+    operations:
+      'run+retryBatch retry rerun+retryBatch forget+retryBatch retryBatch+forget flush+retry run+eraseAll erase+retryBatch',
   },
   failedUntrackedMember: {
     work: many('batch', [job({}, { does: ['fail', 'fail'] }), named('other')]),
@@ -403,7 +421,11 @@ const BATCHES: Record<string, State> = {
     operations:
       'run+retry retryBatch+retryBatch rerun+retryBatch retryBatch+rerun run+forget forget+retryBatch erase+retryBatch',
   },
-  flow: { work: many('flow', FLOW), is: 'failed', operations: 'run retry retryBatch flush+retryBatch erase eraseFirst eraseLast run+eraseAll' },
+  flow: {
+    work: many('flow', FLOW),
+    is: 'failed',
+    operations: 'run retry retryBatch flush+retryBatch erase eraseFirst eraseLast run+eraseAll',
+  },
   /** After its retry, the member is still at work when a timer repairs the report of its failure. */
   failedLongMember: {
     work: many('flow', [
@@ -413,6 +435,8 @@ const BATCHES: Record<string, State> = {
     is: 'failed',
     operations: 'run+retryBatch',
   },
+  /** Only the flow has the result of this job. */
+  untrackedFlow: { work: many('flow', [job(), named('other')]), operations: 'run+erase' },
   runningFlow: {
     work: many('flow', [job(TRACK, LONG), named('last', job({ ...TRACK, after: ['job'], runAnyway: true }))]),
     is: 'running',
@@ -422,6 +446,7 @@ const BATCHES: Record<string, State> = {
 
 const SCHEDULES: Record<string, State> = {
   schedule: { work: schedule(job()), operations: 'run runNow suspend unschedule erase eraseAtRun' },
+  failingSchedule: { work: schedule(job({}, FAILS), { everySeconds: 1 }), operations: 'eraseAtRun' },
   exclusiveSchedule: { work: schedule(job({}, LONG), { overlap: 'skip' }), operations: 'run' },
   keyedSchedule: { work: schedule(job(KEY)), operations: 'run' },
   missedSchedule: {
@@ -514,7 +539,11 @@ const BULLMQ: Record<string, State> = {
   },
   /** A broker has no trees. The native flows cover their requests to a separate store. */
   bullTree: { work: tree(bullJob(), { jobId: 'a' }), profiles: 'one-server', operations: 'run' },
-  bullTreeDelayed: { work: tree(bullJob({ delay: 3_000 })), profiles: 'one-server', operations: 'removeJob eraseAll' },
+  bullTreeDelayed: {
+    work: tree(bullJob({ delay: 3_000 })),
+    profiles: 'one-server',
+    operations: 'removeJob eraseAll',
+  },
   /** On a broker, its timer pushes each job, like that of a native schedule. */
   bullScheduler: {
     profiles: 'one-server separate-store',
