@@ -14,6 +14,8 @@ export interface Target {
   isOwn: boolean;
   /** Where its message was seen, unless that is known to be gone since. */
   message?: 'waiting' | 'reserved' | 'outbox' | undefined;
+  /** It was seen in several messages, as after a repeated push or the early wake-up of a parked job. */
+  hasCopies?: true;
   /** Where it is or may be among the failed jobs. */
   failedIn?: { readonly backend?: FailedJobsBackend; readonly queue: string } | undefined;
   hasOutcome?: true;
@@ -146,6 +148,7 @@ export class Selection {
 }
 
 function notePlace(target: Target, { job }: Sighting, place: Place): void {
+  if (place.type === 'queue' && target.message) target.hasCopies = true;
   if (place.type === 'queue') target.message = job.state === 'running' ? 'reserved' : 'waiting';
   else if (place.type === 'outbox') target.message = 'outbox';
   else if (place.type === 'failed') target.failedIn = place;

@@ -3,6 +3,7 @@ import { type BrowsingBackend, isBuiltIn, type JobBody, type StoredJob } from '.
 import { Batches, dropUnpushed } from '../../features/batches/index.js';
 import {
   cancelTracked,
+  hasBegunSteps,
   isFinished,
   removeReserved,
   stageOfStatus,
@@ -50,7 +51,9 @@ export function byBatch(targets: Iterable<Target>): Map<string, Target[]> {
 
 /** On Redis, each of them would otherwise take a search of its queue. */
 async function removeUntracked({ backend }: QueueConnection, targets: readonly Target[]): Promise<void> {
-  const waiting = targets.filter(({ message, links }) => message === 'waiting' && !links.isTracked);
+  const waiting = targets.filter(
+    ({ message, links, hasCopies }) => message === 'waiting' && !links.isTracked && !hasCopies,
+  );
   for (const [queue, jobs] of Map.groupBy(waiting, (target) => target.queue)) {
     const ids = jobs.map(({ id }) => id);
     const removed = new Set(isBuiltIn(backend) ? await backend.removeJobs(queue, ids) : []);
@@ -59,31 +62,36 @@ async function removeUntracked({ backend }: QueueConnection, targets: readonly T
 }
 
 async function stop(connection: QueueConnection, target: Target): Promise<void> {
-  const { id, links, message, timers = [] } = target;
-  const isDequeued = links.isTracked ? await cancel(connection.feature(Tracker), id) : undefined;
+  const { id, links, message, hasCopies, timers = [] } = target;
+  const isDequeued = links.isTracked ? await cancel(connection.feature(Tracker), target) : undefined;
   const fireTimers = () => Promise.all(timers.map((name) => fireTimer(connection, name)));
   // A timer may push the job, and another may wait for its removal.
   await fireTimers();
   target.message = undefined;
-  if (isDequeued ?? (message === undefined && timers.length === 0)) return;
+  if (!hasCopies && (isDequeued ?? (message === undefined && timers.length === 0))) return;
   // It may have failed since it was seen.
   target.failedIn ??= { queue: target.queue };
   for (const place of connection.waitingPlaces) {
-    const stored = await place.findJob(target.queue, id, message ? 'all' : 'newest');
-    if (stored && !(await remove(connection, place, stored, target)))
-      target.message = stored.state === 'reserved' ? 'reserved' : 'waiting';
+    const find = () => place.findJob(target.queue, id, message ? 'all' : 'newest');
+    let stored = await find();
+    while (stored && (await remove(connection, place, stored, target)))
+      stored = hasCopies ? await find() : null;
+    if (stored) target.message = stored.state === 'reserved' ? 'reserved' : 'waiting';
   }
   await fireTimers();
 }
 
 /** Returns whether the job's message is gone, or undefined if its status cannot tell. */
-async function cancel(tracker: Tracker, id: string): Promise<boolean | undefined> {
+async function cancel(tracker: Tracker, { id, message }: Target): Promise<boolean | undefined> {
   const { value: status } = await tracker.records.find(id);
   // The caller that cancelled it may have crashed before this.
   if (status?.isQueued) await tracker.notifyCancelled(id, status);
   if (status === null || isFinished(status.state)) return status?.isQueued ? false : undefined;
   await cancelTracked(tracker, id);
-  return stageOfStatus((await tracker.records.find(id)).value) === 'cancelled';
+  const { value: ended } = await tracker.records.find(id);
+  if (stageOfStatus(ended) !== 'cancelled') return false;
+  // A worker parks a job and then acks its message. If it crashes in between, the cancellation ends the job without that message.
+  return message === undefined || ended === null || !hasBegunSteps(ended);
 }
 
 /** Does now what a worker would do with a record that still has a cancelled job. Any process may do that at any time. */
