@@ -1,6 +1,6 @@
 // @module-tag no-server
 import Database from 'better-sqlite3';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import {
   connectQueue,
   InvalidQueueArgumentException,
@@ -18,7 +18,7 @@ import {
   STORES,
   Task,
 } from '../support/erasure.js';
-import { waitFor } from '../support/eventually.js';
+import { deferred, waitFor } from '../support/eventually.js';
 import { openSite } from '../support/site.js';
 
 const metadata = { tenant: 'acme' };
@@ -451,6 +451,81 @@ describe('erase()', () => {
   it('is rejected by a backend that cannot delete a waiting message', async () => {
     const { admin } = await openSite({ browse: false });
     await expect(admin.erase(ACME)).rejects.toThrow(QueueNotAdministrableException);
+  });
+});
+
+describe('erase() next to a worker that stands still', () => {
+  /** The worker waits before the chosen requests until the test releases it. */
+  async function withStalledWorker(isStalled: (name: string, request: string) => boolean) {
+    const process = await open();
+    const [stalled, released] = [deferred(), deferred()];
+    const worker = await openProcess(process.store, {}, async (name, call, args) => {
+      if (isStalled(name, JSON.stringify(args))) await (stalled.resolve(), released.promise);
+      return call();
+    });
+    onTestFinished(() => released.resolve());
+    await worker.start();
+    return Object.assign(process, { stalled: stalled.promise, release: () => released.resolve() });
+  }
+  const isAck = (name: string, request: string) =>
+    /settle|commit/.test(name) && request.includes('acme:data');
+  const storesResult = (name: string, request: string) =>
+    /write|commit/.test(name) && request.includes(':results:');
+
+  it.for([
+    ['a parked job', { text: 'acme:data', then: 'wait' }],
+    ['a child that does not match', { text: 'a', then: 'end', child: task().data }],
+  ] as const)('reports the message of %s until its ack', async ([, data]) => {
+    const { queue, admin, stalled, release, traces } = await withStalledWorker(isAck);
+    await queue.push(new Saga(data));
+    await stalled;
+    expect((await admin.erase({ name: 'saga' })).remaining).not.toEqual([]);
+    release();
+    await eraseAll({ admin }, { name: 'saga' });
+    expect(await traces()).toEqual([]);
+  });
+
+  it('removes both messages of a job that was stored twice', async () => {
+    const { queue, admin, store, traces } = await open();
+    const backend = await store.backend()();
+    await queue.push(task(), { ...IDLE, metadata });
+    await backend.store((await backend.listJobs({ ...IDLE, state: 'ready', limit: 1 })).jobs);
+    expect(await traces()).toHaveLength(2);
+    expect(await admin.erase(ACME)).toEqual({ erased: 1, remaining: [] });
+    expect(await traces()).toEqual([]);
+  });
+
+  async function withUnstoredResult() {
+    const process = await withStalledWorker(storesResult);
+    const flow = await process.queue.flow({ only: { job: task(), metadata } });
+    await process.stalled;
+    await waitFor('the ack', async () => (await process.queue.counts('work')).reserved === 0);
+    return Object.assign(process, { flow });
+  }
+
+  it('reports a result that the worker has yet to store in its flow', async () => {
+    const { admin, flow, release, traces } = await withUnstoredResult();
+    expect(reasonsIn(await admin.erase(ACME))).toEqual({ [flow.ids.only]: 'settling' });
+    release();
+    await eraseAll({ admin }, ACME);
+    expect(await traces()).toEqual([]);
+  });
+
+  it('finds a result that the worker stores behind the scan', async () => {
+    const { admin, store, release, traces } = await withUnstoredResult();
+    const state = (await store.backend()()).stateStore();
+    const scans = await state.scans();
+    const hasJournal = async () => (await traces()).some((line) => line.includes('"timer:'));
+    // The scan passes the parts of flows before the worker goes on, and reads all other records afterwards.
+    const late = (scan) => async (page) => {
+      release();
+      await waitFor('the end of the journal', async () => !(await hasJournal()));
+      const { records, cursor } = await scan(page);
+      return { records: records.filter(({ kind }) => kind !== 'batch-part'), cursor };
+    };
+    vi.spyOn(state, 'scans').mockResolvedValueOnce(scans.map(late));
+    await eraseAll({ admin }, ACME);
+    expect(await traces()).toEqual([]);
   });
 });
 

@@ -1,5 +1,5 @@
 // Decides which of the stopped jobs must keep their data for now.
-import { Batches, neededResults } from '../../features/batches/index.js';
+import { Batches, neededResults, unappliedMembers } from '../../features/batches/index.js';
 import { Steps } from '../../features/steps/index.js';
 import {
   claimLeftMs,
@@ -30,9 +30,13 @@ export async function obstaclesTo(
   for (const part of inParts(targets.values(), { maxCount: AT_ONCE })) await Promise.all(part.map(check));
   for (const [batch, members] of byBatch(targets.values())) {
     const indexes = new Set(members.flatMap(({ links }) => links.batch?.index ?? []));
+    const unapplied = isDryRun ? null : await unappliedMembers(connection.feature(Batches), batch);
     const needed = await neededResults(connection.feature(Batches), batch, indexes, (id) => targets.has(id));
-    for (const { id, links } of members)
-      if (needed.has(links.batch?.index ?? -1)) obstacles.getOrInsert(id, 'needed');
+    for (const { id, links } of members) {
+      const index = links.batch?.index ?? -1;
+      if (unapplied?.has(index)) obstacles.getOrInsert(id, 'settling');
+      if (needed.has(index)) obstacles.getOrInsert(id, 'needed');
+    }
   }
   // The undos of a parent replay its children, and the body of a job has the rest of its chain.
   for (let size = -1; size < obstacles.size;) {

@@ -1,5 +1,12 @@
 import { type BuiltInStateStore, canBrowse, outcomesOf, type ScannedRecord } from '../../contract/index.js';
-import { BATCH_PREFIX, Batches, dataInPart, type MemberFailure } from '../../features/batches/index.js';
+import {
+  BATCH_PREFIX,
+  Batches,
+  dataInPart,
+  flowBusySince,
+  type MemberFailure,
+  resultsInJournal,
+} from '../../features/batches/index.js';
 import { STEPS_PREFIX, STOPPED_PREFIX } from '../../features/steps/index.js';
 import {
   isErased,
@@ -20,13 +27,14 @@ import { deleteSuccessor, sightingOfBullMq, SUCCESSOR_KIND } from './bullmq-reco
 import type { Place, Selection, Target } from './selection.js';
 import {
   type Sighting,
-  sightingOfResult,
+  sightingsOfResults,
   sightingOfStatus,
   sightingOfTemplate,
   templatesIn,
 } from './sightings.js';
 
 const DELETE_LIMIT = 1_000;
+const FLOWS_AT_ONCE = 20;
 const HISTORY_PAGE = 200;
 /** The times of the history are from the clocks of workers. */
 const CLOCK_MARGIN_MS = 2_000;
@@ -45,6 +53,7 @@ export class RecordScan {
   /** Another connection keeps its records here too. */
   #isShared = false;
   #historyReadAt = 0;
+  readonly #busyFlows = new Set<string>();
 
   constructor(selection: Selection, store: BuiltInStateStore, options: BulkOptions) {
     this.#selection = selection;
@@ -59,6 +68,7 @@ export class RecordScan {
       await this.#selection.consider(records.flatMap((record) => this.#sightingsIn(record)));
       for (const record of records) if (record.kind === SUCCESSOR_KIND) await this.#eraseSuccessor(record);
     }
+    await this.#readBusyFlows();
     const outcomes = connection.isOwnStateStore && outcomesOf(connection.backend);
     const scans = outcomes
       ? await outcomeScans(outcomes, () => '', { queues: filter.queues, includesExpired: true })
@@ -108,6 +118,17 @@ export class RecordScan {
     await deleteInBatches(DELETE_LIMIT, (limit) => this.#store.removeExpired(limit));
   }
 
+  /** A worker can move a result from a journal that the scan has yet to reach into a part that it has passed. */
+  async #readBusyFlows(): Promise<void> {
+    const { records } = this.#selection.connection.feature(Batches);
+    const read = async (flow: string): Promise<void> => {
+      for await (const parts of records.pagesOfParts(flow))
+        await this.#selection.consider(parts.flatMap((part) => this.#inBatchPart(part)));
+    };
+    for (const flows of inParts(this.#busyFlows, { maxCount: FLOWS_AT_ONCE }))
+      await Promise.all(flows.map(read));
+  }
+
   #sightingsIn(record: ScannedRecord): Seen[] {
     const { timers, storedName } = this.#selection.connection;
     const { kind, name, group } = record;
@@ -142,7 +163,9 @@ export class RecordScan {
 
   #inTimer(record: ScannedRecord): Seen[] {
     const { name } = record;
-    if (!record.value.includes('"header":')) return [];
+    const flow = flowBusySince(record, this.#historyReadAt - CLOCK_MARGIN_MS);
+    if (flow !== null) this.#busyFlows.add(flow);
+    if (!/"(header|owner)":/.test(record.value)) return [];
     const value: unknown = orUndefined(() => JSON.parse(record.value));
     if (value === undefined) return this.#unreadable(record);
     const { state } = value as { readonly state?: string };
@@ -153,24 +176,28 @@ export class RecordScan {
     const place: Place = isFinal
       ? { type: 'batch', isOwn: true }
       : { type: 'timer', name, isQueued: isRun && state === 'queued' };
-    return templatesIn(value).map((template) => [
-      sightingOfTemplate(template, { ...fields, ...failureIn(template) }),
-      place,
-    ]);
+    const journal = resultsInJournal(record, value);
+    const sightings = [
+      ...templatesIn(value).map((template) =>
+        sightingOfTemplate(template, { ...fields, ...failureIn(template) }),
+      ),
+      ...(journal ? sightingsOfResults(journal) : []),
+    ];
+    return sightings.map((seen) => [seen, place]);
   }
 
-  #inBatchPart(record: ScannedRecord): Seen[] {
+  #inBatchPart(record: Pick<ScannedRecord, 'kind' | 'name' | 'value'>): Seen[] {
     const data = dataInPart(record);
     if (data === 'unreadable') return this.#unreadable(record);
     if (data === null) return [];
     const sightings = [
       ...data.copies.map((copy) => sightingOfTemplate(copy, failureIn(copy))),
-      ...data.results.flatMap(([index, result]) => sightingOfResult(data.batch, index, result) ?? []),
+      ...sightingsOfResults(data),
     ];
     return sightings.map((seen) => [seen, { type: 'batch', isOwn: false }]);
   }
 
-  #unreadable({ name, value }: ScannedRecord): [] {
+  #unreadable({ name, value }: Pick<ScannedRecord, 'name' | 'value'>): [] {
     this.#selection.noteUnreadable(name, value);
     return [];
   }

@@ -1,6 +1,6 @@
 // A job can be stored in several places at once. A sighting is what one of them says about it, with exact values.
 import { type JobBody, type Membership, type StoredFailedJob, type StoredJob } from '../../contract/index.js';
-import type { MemberResult } from '../../features/batches/index.js';
+import type { StoredResults } from '../../features/batches/index.js';
 import type { InboxJob } from '../../features/inbox/index.js';
 import type { ErrorSample } from '../../features/monitoring/index.js';
 import { type JobRecord, lastStartOf, type StatusView } from '../../features/tracking/index.js';
@@ -138,15 +138,17 @@ export function withStatus(seen: Sighting, { value: status }: StatusView): Sight
   return status === null ? seen : { ...seen, job: { ...seen.job, ...outcomeIn(status) } };
 }
 
-/** For the result of a job in a flow, which can be all that is left of that job. */
-export function sightingOfResult(batch: string, index: number, { owner }: MemberResult): Sighting | null {
-  if (owner === undefined) return null;
-  const { id, name, queue, group = null, metadata } = owner;
-  const finishedAt = new Date(owner.finishedAt);
-  return {
-    job: { ...fieldsOf(id, queue), name, group, metadata, state: 'succeeded', finishedAt },
-    links: { batch: { id: batch, index }, key: owner.key },
-  };
+/** The result of a job in a flow can be all that is left of that job. */
+export function sightingsOfResults({ batch, results }: StoredResults): Sighting[] {
+  return results.flatMap(([index, { owner }]): Sighting | [] => {
+    if (owner === undefined) return [];
+    const { id, name, queue, group = null, metadata } = owner;
+    const finishedAt = new Date(owner.finishedAt);
+    return {
+      job: { ...fieldsOf(id, queue), name, group, metadata, state: 'succeeded', finishedAt },
+      links: { batch: { id: batch, index }, key: owner.key },
+    };
+  });
 }
 
 /** A failed row has the id, the error and the time of its failed job. */

@@ -300,19 +300,14 @@ export class BatchRecords extends Records<BatchRecord> {
     return (await this.parts(id, part).read(String(key))).value;
   }
 
-  /** Whether any part of a batch passes a test. */
-  async hasPart(
-    id: string,
-    test: (part: Pick<ScannedRecord, 'kind' | 'name' | 'value'>) => boolean,
-  ): Promise<boolean> {
+  /** Reads all parts of a batch. */
+  async *pagesOfParts(id: string): AsyncGenerator<Pick<ScannedRecord, 'kind' | 'name' | 'value'>[]> {
     for (const part of ['failure', 'held'] as const) {
       const pages = eachPage((start) =>
         this.client.store.list(PART_KIND, groupOf(id, part), { limit: PUSH_LIMIT, ...start }),
       );
-      for await (const { records } of pages)
-        if (records.some((record) => test({ kind: PART_KIND, ...record }))) return true;
+      for await (const { records } of pages) yield records.map((record) => ({ kind: PART_KIND, ...record }));
     }
-    return false;
   }
 
   /** Returns a page of the failures, in the order of their members. */

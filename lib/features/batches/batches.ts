@@ -119,7 +119,7 @@ export class Batches implements Feature, BatchHooks {
     send: async (members) => {
       const byBatch = [...Map.groupBy(members, ({ id }) => id)];
       await Promise.all(
-        byBatch.map(([id, own]) => this.applyJournalsOf(id, new Set(own.map(({ index }) => index)))),
+        byBatch.map(([id, own]) => this.#applyJournalsOf(id, new Set(own.map(({ index }) => index)))),
       );
       return members.map(() => undefined);
     },
@@ -241,7 +241,7 @@ export class Batches implements Feature, BatchHooks {
   }
 
   /** Repairs the journals of these members now, because a later repair would store their failures and results again. */
-  async applyJournalsOf(id: string, indexes: ReadonlySet<number>): Promise<void> {
+  async #applyJournalsOf(id: string, indexes: ReadonlySet<number>): Promise<void> {
     await this.applied(id);
     await this.records.journals.forEach(`journals:${id}`, (journal, view) =>
       // The journal of a retry has no data, and its repair would push the job that is being deleted.

@@ -5,7 +5,13 @@ import { inParts } from '../../queue/index.js';
 import type { JobTemplate } from '../../state/index.js';
 import { isActive, statusOf } from '../tracking/index.js';
 import { batchIn, type BatchRecord, CALLBACKS, countsOf, withoutCallbacks } from './batch-record.js';
-import { type MemberResult, PART_KIND, PUSH_LIMIT } from './batch-records.js';
+import {
+  BATCH_PREFIX,
+  type MemberReport,
+  type MemberResult,
+  PART_KIND,
+  PUSH_LIMIT,
+} from './batch-records.js';
 import type { Batches } from './batches.js';
 import { deleteResults, hasResult } from './flow-results.js';
 import { deleteCallbackCopy } from './member-deletion.js';
@@ -19,10 +25,31 @@ const MAY_RUN: readonly MemberState[] = [...statesCountedAs('pending', false), M
 type Part = Pick<ScannedRecord, 'kind' | 'name' | 'value'>;
 type IsSelected = (jobId: string) => boolean;
 
-interface PartData {
+export interface StoredResults {
   readonly batch: string;
-  readonly copies: readonly JobTemplate[];
   readonly results: readonly (readonly [index: number, result: MemberResult])[];
+}
+
+interface PartData extends StoredResults {
+  readonly copies: readonly JobTemplate[];
+}
+
+/** Returns the results in a journal, or null for another timer. */
+export function resultsInJournal({ name }: Part, stored: unknown): StoredResults | null {
+  if (!name.startsWith(BATCH_PREFIX) || !Array.isArray(stored)) return null;
+  const [batch = ''] = name.slice(BATCH_PREFIX.length).split(':');
+  const reports = stored as readonly MemberReport[];
+  return {
+    batch,
+    results: reports.flatMap(({ index, result }) => (result ? [[index, result] as const] : [])),
+  };
+}
+
+/** Returns the id of the flow in a timer, if a worker may have stored a result of it since a time. */
+export function flowBusySince({ name, value }: Part, since: number): string | null {
+  if (!name.startsWith(BATCH_PREFIX) || !value.includes('"kind":"flow"')) return null;
+  const isBusy = (flow: BatchRecord) => countsOf(flow).pending > 0 || (flow.finishedAt ?? Infinity) >= since;
+  return orUndefined(() => isBusy(JSON.parse(value) as BatchRecord)) ? name.slice(BATCH_PREFIX.length) : null;
 }
 
 /** Returns the jobs and results in a record, or null if it is not a part that has any. */
@@ -72,6 +99,19 @@ export async function dropUnpushed(
   // A flow has too few members to overfill a journal, and the end of one of them could release another.
   const reports = held.map((index) => ({ index, state: MEMBER.skipped }));
   if (reports.length > 0) await batches.applyDurably(id, reports);
+}
+
+/**
+ * Returns the members whose errors or results are still in a journal. Applying that journal here would not be enough: its worker
+ * has the same reports in memory, and would store them again after their deletion.
+ */
+export async function unappliedMembers(batches: Batches, id: string): Promise<Set<number>> {
+  const indexes = new Set<number>();
+  await batches.applied(id);
+  await batches.records.journals.forEach(`journals:${id}`, (_, { value }) => {
+    for (const { index, failure, result } of value ?? []) if (failure ?? result) indexes.add(index);
+  });
+  return indexes;
 }
 
 /** Returns those of the selected members whose results another job of their flow may still read. */
@@ -125,7 +165,6 @@ export async function eraseMembers(
 ): Promise<void> {
   const { records } = batches;
   const indexes = jobs.flatMap(({ index }) => index ?? []);
-  await batches.applyJournalsOf(id, new Set(indexes));
   const { value: batch } = await records.find(id);
   const eraseCopies = async ({ id: jobId, index }: (typeof jobs)[number]): Promise<unknown> => {
     if (index === undefined) return deleteCallbackCopy(records, id, jobId);
@@ -153,7 +192,7 @@ export async function removeIfErased(batches: Batches, id: string): Promise<void
 }
 
 async function hasOtherJobs({ records, tracker }: Batches, id: string, batch: BatchRecord): Promise<boolean> {
-  if (countsOf(batch).pending > 0 || (await records.hasPart(id, hasData))) return true;
+  if (countsOf(batch).pending > 0 || (await hasPartWithData(records, id))) return true;
   for (let first = 0; first < batch.numbered; first += LABELS_AT_ONCE) {
     const labels = [...(await readLabels(records, id, [first])).values()];
     const statuses = await Promise.all(
@@ -161,6 +200,11 @@ async function hasOtherJobs({ records, tracker }: Batches, id: string, batch: Ba
     );
     if (statuses.some(Boolean)) return true;
   }
+  return false;
+}
+
+async function hasPartWithData(records: Batches['records'], id: string): Promise<boolean> {
+  for await (const parts of records.pagesOfParts(id)) if (parts.some(hasData)) return true;
   return false;
 }
 
