@@ -297,6 +297,26 @@ describe('erase()', () => {
     expect(await flow.results()).toEqual({ second: 'globex is done' });
   });
 
+  it('does not keep a result for a failed job of its flow that was erased before', async () => {
+    const { queue, admin, start, traces } = await open();
+    await start();
+    const flow = await queue.flow({
+      first: { job: task(), metadata },
+      second: { job: task('globex', 'fail'), after: ['first'], metadata: { tenant: 'globex' } },
+    });
+    await flow.wait();
+    await eraseAll({ admin }, { metadata: { tenant: 'globex' } });
+    await eraseAll({ admin }, ACME);
+    expect(await traces()).toEqual([]);
+  });
+
+  it('does not know an erased job that gets a signal', async () => {
+    const { queue, admin } = await open();
+    const id = await queue.push(new Saga({ text: 'a', then: 'wait' }), { metadata });
+    await admin.erase(ACME);
+    await expect(queue.job(id).signal('approval')).rejects.toMatchObject({ code: 'UNKNOWN_JOB' });
+  });
+
   it('lets a batch of two tenants finish, and counts only its unfinished members as cancelled', async () => {
     const { queue, admin, start, runs, traces } = await open({ track: true });
     await start();

@@ -125,16 +125,20 @@ export async function neededResults(
   const batch = batchIn(await records.find(id));
   if (batch?.kind !== 'flow') return new Set();
   const [graph, states] = await Promise.all([records.readGraph(id), records.readStates(id, 0)]);
+  // A failed member that was erased or deleted keeps its state, but nothing can retry it.
+  const failed = states.indexesOf(MEMBER.failed).filter((index) => !selected.has(index));
+  const copies = await Promise.all(failed.map((index) => records.readPart(id, 'failure', index)));
+  const gone = selected.union(
+    new Set(failed.filter((_, place) => copies[place] && isErasedMember(copies[place]))),
+  );
   const goesOn =
     batch.state !== 'cancelled' &&
-    MAY_RUN.some((state) => states.indexesOf(state).some((each) => !selected.has(each)));
+    MAY_RUN.some((state) => states.indexesOf(state).some((each) => !gone.has(each)));
   // The retry of a failed job releases those that were skipped.
   const mayRun = (index: number) => goesOn && [...MAY_RUN, MEMBER.skipped].includes(states.get(index));
   const read = (await hasOpenCallback(batches, id, batch, isSelected))
     ? selected
-    : new Set(
-        graph.filter(({ index }) => !selected.has(index) && mayRun(index)).flatMap(({ after }) => after),
-      );
+    : new Set(graph.filter(({ index }) => !gone.has(index) && mayRun(index)).flatMap(({ after }) => after));
   const candidates = [...selected.intersection(read)];
   const areStored = await Promise.all(candidates.map((index) => hasResult(records, id, index)));
   return new Set(candidates.filter((_, place) => areStored[place]));

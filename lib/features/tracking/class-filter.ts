@@ -3,6 +3,7 @@
 import { isNameOf, type JobDefinition } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { StatusView } from './job-record.js';
+import { isErased } from './job-status.js';
 
 /** Whether the caller has asked for a job with this stored name. The name of a job that cannot be decoded is null. */
 export type ClassFilter = (name: string | null) => boolean;
@@ -16,9 +17,9 @@ export function onlyClass(connection: QueueConnection, definition: JobDefinition
   };
 }
 
-/** Returns the view of a missing status if the filter rejects the job. */
+/** Returns the view of a missing status if the job was erased, or if the filter rejects it. */
 export function filtered(view: StatusView, filter: ClassFilter | undefined): StatusView {
-  const isRejected = view.value !== null && filter?.(view.value.name) === false;
+  const isRejected = view.value !== null && (isErased(view.value) || filter?.(view.value.name) === false);
   return isRejected ? { now: view.now, record: null, value: null } : view;
 }
 
