@@ -310,6 +310,21 @@ describe('erase()', () => {
     expect(await traces()).toEqual([]);
   });
 
+  it('reports a job that another call has cancelled meanwhile', async () => {
+    const { queue, admin, start, store, runs } = await open();
+    await start();
+    const id = await queue.push(task('acme:data', 'block'), { metadata, track: true });
+    await waitFor('the start', () => runs.length > 0);
+    const filter = { metadata, states: ['running'] } as const;
+    let other;
+    const overtaken = await openProcess(store, {}, async (_, call, [kind]) => {
+      const reply = await call();
+      if (String(kind).startsWith('erasure:')) await (other ??= admin.erase(filter));
+      return reply;
+    });
+    expect(reasonsIn(await overtaken.admin.erase(filter))).toEqual({ [id]: 'running' });
+  });
+
   it('does not know an erased job that gets a signal', async () => {
     const { queue, admin } = await open();
     const id = await queue.push(new Saga({ text: 'a', then: 'wait' }), { metadata });

@@ -101,13 +101,28 @@ class Erasure {
   }
 
   async #select(): Promise<void> {
-    for (const [id, queue, links] of (await this.#marks?.read()) ?? []) this.#selection.add(id, queue, links);
+    await this.#selectMarked();
     await this.#messages.read();
     await this.#records?.read();
+    // Another call may have marked and changed a job since, so that the scans no longer recognized it.
+    await this.#selectLate(() => this.#selectMarked());
     // A process without the state store would leave the statuses behind.
     if (this.#selection.targets.values().some(({ links }) => links.isTracked || links.batch))
       this.#connection.state('erase() of a tracked job or a member of a batch');
     if (this.#options.dryRun) while (await this.#selectChildren());
+  }
+
+  async #selectMarked(): Promise<void> {
+    for (const [id, queue, links] of (await this.#marks?.read()) ?? []) this.#selection.add(id, queue, links);
+  }
+
+  /** Selects jobs that do not match. The scan has passed over their messages, which can outlast their statuses, so it begins again. */
+  async #selectLate(select: () => Promise<void>): Promise<void> {
+    const { size } = this.#selection.targets;
+    await select();
+    if (this.#selection.targets.size === size) return;
+    this.#messages = this.#messages.anew();
+    await this.#messages.read();
   }
 
   /** Workers go on meanwhile. So it reads again what has changed, until that shows no job that is new or has moved. */
@@ -147,12 +162,11 @@ class Erasure {
         selection.add(id, outcome.queue ?? queue, { isTracked: true, parent, hasSteps });
       }
     };
-    const size = selection.targets.size;
-    await this.#records?.readChildren(new Set(parents.map(({ id }) => id)));
-    for (const part of inParts(parents, { maxCount: AT_ONCE })) await Promise.all(part.map(addFromJournal));
+    await this.#selectLate(async () => {
+      await this.#records?.readChildren(new Set(parents.map(({ id }) => id)));
+      for (const part of inParts(parents, { maxCount: AT_ONCE })) await Promise.all(part.map(addFromJournal));
+    });
     for (const { id } of parents) this.#parents.add(id);
-    // The last scan has passed over the message of a child that does not match. It may still be stored after the child's end.
-    if (selection.targets.size > size) await (this.#messages = this.#messages.anew()).read();
     return true;
   }
 

@@ -29,10 +29,11 @@ export class Marks {
     });
   }
 
-  /** Returns the jobs that earlier calls have left. */
+  /** Returns the jobs that other calls have marked, unless it has returned their page before. */
   async read(): Promise<Mark[]> {
     const pages: (readonly Mark[])[] = [];
     await this.#pages.forEach(this.#group, (name, { value }) => {
+      if (this.#names.includes(name)) return;
       this.#names.push(name);
       pages.push(value ?? []);
     });
