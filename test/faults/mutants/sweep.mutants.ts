@@ -83,4 +83,19 @@ export const sweepMutants: SourceMutants = {
     'kept-too-long',
     '^lazyRunning/awaitResult/',
   ),
+  'an erasure does not look for the message of a child that it finds late': mutant(
+    ['../api/erase/erasure', 'this.#messages = this.#messages.anew();', ''],
+    'erased-data-stored',
+    '^failedChild/run.erase/one-server',
+  ),
+  'an erasure overlooks the result in a journal': mutant(
+    ['batches/erasure', 'if (failure ?? result) indexes.add(index);', 'if (failure) indexes.add(index);'],
+    'erased-data-stored',
+    '^untrackedFlow/run.erase/one-server',
+  ),
+  'an erasure deletes a job that owes an undo': mutant(
+    ['../api/erase/obstacles', 'if (owed) return owed;', ''],
+    'undo-lost',
+    '^owingUndo/erase/one-server',
+  ),
 };
