@@ -249,6 +249,12 @@ class Simulation {
       this.#actions.start({ type: 'retryUndos', options: { isLast: true } }, job);
       if (!(await this.#recover())) return;
     }
+    const erasure = ledger.actions.findLast(({ type }) => type === 'erase');
+    if (erasure && erasure.reply?.remaining.length !== 0) {
+      ledger.lastErasureAt = clock.now;
+      this.#actions.start({ type: 'erase', options: erasure.event.options });
+      if (!(await this.#recover())) return;
+    }
     const keys = new Set(ledger.jobs.flatMap(({ plan }) => plan.options.uniqueKey ?? []));
     for (const uniqueKey of keys)
       this.#actions.start({
@@ -336,6 +342,8 @@ class Simulation {
           jobs.some(isContested)
         )
           continue;
+        // Exception: a call that has left a job, or that another has overtaken, keeps the ids for the next call.
+        if (days === 2 && kind.startsWith('erasure:')) continue;
         // Exception: a small record stands guard if a message of a child may be left.
         if (days === 2 && value.includes('mayReturn')) continue;
         // So does the outcome of a child whose parent has ended while it was written.
