@@ -1,16 +1,11 @@
 import * as v from 'valibot';
-import {
-  InvalidQueueArgumentException,
-  type JobBody,
-  parseArgument,
-  QueueConfigurationException,
-} from '../contract/index.js';
-import { openArguments, whyLocked } from '../encryption/index.js';
+import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import {
   aheadOf,
   blockerOf,
   cancelRequest,
   droppedIn,
+  exactSchedule,
   isReplaceable,
   isRetired,
   jobOf,
@@ -26,6 +21,7 @@ import {
   type ScheduleOptions,
   Scheduler,
   type ScheduleRun,
+  type ScheduleSettings,
   type ScheduleState,
   type ScheduleView,
   stateIn,
@@ -40,7 +36,7 @@ import {
 import { Tracker } from '../features/tracking/index.js';
 import { formatCount } from '../internal/format.js';
 import { BOOLEAN, strictOptions } from '../internal/options.js';
-import { type InCall, type PushableJob, rebuildJob, type Usage } from '../jobs/index.js';
+import type { InCall, PushableJob, Usage } from '../jobs/index.js';
 import { errorText, newId, type QueueConnection } from '../queue/index.js';
 import { PAGE, type StateView } from '../state/index.js';
 import type { Queue } from './queue.js';
@@ -100,6 +96,8 @@ export interface Schedule {
   readonly args?: Readonly<Record<string, unknown>> | null;
   /** The job's exact metadata. It is set and null when `args` is. */
   readonly metadata?: Readonly<Record<string, string>> | null;
+  /** What to pass to `upsert()` with the job to keep the schedule as it is, except for a `uniqueKey`. It is set and null when `args` is. */
+  readonly options?: ScheduleSettings | null;
 }
 
 /** Options of `QueueSchedules.list()`. */
@@ -167,7 +165,7 @@ export class QueueSchedules {
   }
 
   /**
-   * Returns null if there is no such schedule. `showArgs` adds the job's `args` and `metadata`. That needs the job's class, and
+   * Returns null if there is no such schedule. `showArgs` adds `args`, `metadata` and `options`. That needs the job's class, and
    * the key of encrypted arguments.
    */
   async get(
@@ -178,12 +176,9 @@ export class QueueSchedules {
     const view = await this.#read('get()', name);
     const schedule = view.record && (await this.#withRuns(name, view));
     if (schedule === null || !showArgs) return schedule;
-    const body = view.value?.template?.body;
-    return {
-      ...schedule,
-      args: body ? exactArguments(this.#connection, body) : null,
-      metadata: body?.metadata ?? null,
-    };
+    const { value: state } = view;
+    if (!state?.template) return { ...schedule, args: null, metadata: null, options: null };
+    return { ...schedule, ...exactSchedule(this.#connection, newestPlan(state), state.template) };
   }
 
   /** Returns a page of all schedules, including those that other processes declare in code. */
@@ -298,22 +293,6 @@ export class QueueSchedules {
     await this.#scheduler.register([name]);
     return this.#scheduler.records.read(name);
   }
-}
-
-/** It throws instead of returning a stored form or `[encrypted]`, which the caller would store again as the real value. */
-function exactArguments({ registry, keyring }: QueueConnection, body: JobBody): Record<string, unknown> {
-  const definition = registry?.().find(body.class);
-  if (!definition) {
-    throw new QueueConfigurationException(
-      `get(): showArgs needs the class of the job ${body.class} to decode its arguments, but this process does not register ` +
-        'it. Add the class to provideJobs(), or pass it to handle() of a client from connectQueue().',
-    );
-  }
-  const args = openArguments(keyring, body.args);
-  const locked = whyLocked(keyring, args);
-  if (locked) throw locked;
-  const job = rebuildJob(definition, { ...body, args });
-  return Object.fromEntries(definition.args.map(({ property }) => [property, Reflect.get(job, property)]));
 }
 
 async function scheduleOf(name: string, view: ScheduleView): Promise<Omit<Schedule, 'recentRuns'>> {

@@ -36,7 +36,10 @@ export const FILTER_OPTIONS = {
   metadata: {
     ...term('metadata', 'key=value', 'Select the jobs with this metadata entry. Can be repeated.'),
     parse: (text: string) => [text],
-    schema: v.array(must('written as key=value', v.pipe(v.string(), v.regex(/^[^=]+=/)), { secret: true })),
+    schema: v.pipe(
+      v.array(v.string()),
+      v.check((entries) => entries.every((entry) => /^[^=]+=/.test(entry)), 'must be written as key=value.'),
+    ),
     repeatable: true,
   },
   error: term('error', 'text', 'Select the jobs whose error contains this text.'),

@@ -26,11 +26,18 @@ import type { WorkerFeature } from '../worker/index.js';
 
 /** Every feature of a connection, with the phases of its hooks. */
 export function allFeatures(connection: QueueConnection): WorkerFeature[] {
-  const tracker: Tracker = new Tracker(connection, () => ({ steps, batches, keys, debouncer }));
+  const tracker: Tracker = new Tracker(connection, () => ({
+    steps,
+    batches,
+    keys,
+    debouncer,
+    scheduleRuns: scheduler.runs,
+  }));
   const batches: Batches = new Batches(connection, tracker, () => steps);
   const steps = new Steps(tracker, batches);
   const debouncer = new Debouncer(connection, tracker);
   const keys = new Keys(connection, tracker);
+  const scheduler = new Scheduler(connection);
   repairRemovals(tracker);
   repairPurges(tracker);
   return inPhases<WorkerFeature>([
@@ -41,7 +48,7 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     { admit: admitMembers(connection), report: [batches, recordMembers(connection)] },
     { turn: debouncer },
     { turn: keys },
-    { observe: new Scheduler(connection) },
+    { observe: scheduler },
     { observe: new DemandMeter(connection) },
     { observe: relayOutbox(connection) },
     { observe: new Inbox(connection) },

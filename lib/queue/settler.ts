@@ -157,6 +157,7 @@ export class Settler {
 
   async #storeThenAck(job: QueuedJob, ack: AckSettlement, stored?: () => void): Promise<SettleOutcome> {
     const before = this.#followUps.get(job);
+    if (before === undefined && (await this.#wasTaken(job))) return { status: 'stale' };
     if (before !== 'stored') {
       const outcomes = await this.#connection
         .store(ack.followUps, { followUps: true })
@@ -173,6 +174,14 @@ export class Settler {
       this.#followUps.set(job, 'stored');
     }
     return this.attempt(job, { ...ack, followUps: [] });
+  }
+
+  /** `erase()` stops an untracked chain by deleting the message of its running job. */
+  async #wasTaken(job: QueuedJob): Promise<boolean> {
+    const { handle: receipt, leaseSeconds: seconds, body } = job;
+    if (body.track || body.chain.length === 0 || seconds === null || !this.#backend.capabilities.browse)
+      return false;
+    return (await this.attempt(job, { operation: 'extend', receipt, seconds })).status === 'stale';
   }
 
   #parseDelay(call: string, options: DelayOption): number {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { freezingAt, READS } from '../support/crash-points.js';
 import {
   eraseAll,
@@ -65,6 +65,29 @@ describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %
     expect(kills).toBeGreaterThan(3);
     expect(await linesWith(store, 'acme')).toEqual([]);
     expect(await placesOf(store, 'globex')).toEqual(others);
+  });
+
+  it.for(['work', 'mail'])('stops the chain of a running untracked job before %s', async (next) => {
+    const store = await STORES[name]();
+    const { queue, admin, start, runs, gate } = await openProcess(store);
+    const worker = await start({ queues: ['work', 'mail'], concurrency: 1 });
+    const mail = { job: new Task({ text: 'acme:mail' }), queue: next };
+    const [id] = await queue.chain([new Task({ text: 'acme:import', act: 'block' }), mail], ACME);
+    await waitFor('the start', () => runs.length > 0);
+    for (let call = 0; call < 2; call += 1)
+      expect((await admin.erase(ACME)).remaining).toContainEqual(
+        expect.objectContaining({ id, reason: 'running' }),
+      );
+
+    gate.resolve();
+    await queue.job(await queue.push(new Task({ text: 'globex' }), { track: true })).result();
+    await worker.stop();
+
+    expect(runs).toEqual(['acme:import', 'globex']);
+    expect(await linesWith(store, 'acme')).toEqual([]);
+    const afterLease = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 91_000);
+    onTestFinished(() => afterLease.mockRestore());
+    expect(await admin.erase(ACME)).toEqual({ erased: 1, remaining: [] });
   });
 
   it('leaves nothing while ten workers run, retry and chain its jobs', async () => {

@@ -6,7 +6,7 @@ import {
   InvalidQueueArgumentException,
   QueueNotAdministrableException,
 } from '../../lib/index.js';
-import { forEachCrashPoint } from '../support/crash-points.js';
+import { forEachCrashPoint, freezingAt } from '../support/crash-points.js';
 import {
   eraseAll,
   linesWith,
@@ -44,6 +44,7 @@ describe('the filter of erase()', () => {
     { name: 'task', group: undefined },
     { metadata: {} },
     { metadata: { tenant: undefined } },
+    { metadata: { tenant: '' } },
     { text: ' ' },
     { name: 'task', queues: [] },
     { name: 'task', states: [] },
@@ -365,6 +366,36 @@ describe('erase()', () => {
     await queue.job(first).result();
     expect(await queue.job(last).status()).toMatchObject({ state: 'cancelled' });
     expect(runs).toEqual(['globex:first']);
+  });
+
+  it.for(['its schedule', 'its error'])('leaves no trace of %s if a run is recorded late', async (what) => {
+    const store = await STORES.memory();
+    const { intercept, frozen, thaw } = freezingAt(
+      (_, [writes]) =>
+        Array.isArray(writes) && writes.some(({ kind, put }) => put && kind.startsWith('runs:')),
+    );
+    const { admin, schedules } = await openProcess(store);
+    const name = what === 'its schedule' ? 'acme:report' : 'report';
+    await schedules.upsert(name, { cron: '0 3 1 1 *', job: task('acme', 'fail'), metadata });
+    await schedules.runNow(name);
+    if (name === 'report') await schedules.upsert(name, { cron: '0 3 1 1 *', job: task('globex') });
+    const worker = await (await openProcess(store, {}, intercept)).start();
+    await frozen;
+
+    await eraseAll({ admin }, ACME);
+    thaw();
+    await worker.stop();
+
+    expect(await linesWith(store, 'acme')).toEqual([]);
+  });
+
+  it('warns if no stored job has a key of the metadata', async () => {
+    const { queue, admin, log } = await open();
+    await queue.push(task(), { metadata: { 'x-tenant-id': 'acme' } });
+    await admin.erase({ metadata: { 'x-tenant-id': 'globex' } });
+    expect(log.lines).toEqual([]);
+    expect(await admin.erase(ACME)).toEqual({ erased: 0, remaining: [] });
+    expect(log.lines).toHaveLength(1);
   });
 
   it('reports a job in the chain of a failed job that does not match', async () => {

@@ -387,6 +387,21 @@ it('copies no job of another connection in the same state store', async () => {
   expect(await own.admin.rerun(id)).not.toBe(id);
 });
 
+it('replaces no stored value with undefined', async () => {
+  const { admin, failed } = await open();
+  const id = await failed();
+  for (const args of [{ data: undefined }, { data: { to: undefined } }])
+    await expect(admin.rerun(id, { args })).rejects.toMatchObject({ code: 'INVALID_QUEUE_ARGUMENT' });
+  expect(await admin.rerun(id, { args: { data: { to: GOOD, subject: undefined } } })).toBe(id);
+});
+
+it.for(['metadata', 'group', 'key'])('finds no jobs to repair with an undefined %s', async (field) => {
+  const { admin, failed } = await open();
+  await failed();
+  const jobs = Array.fromAsync(admin.searchAll({ states: ['failed'], [field]: undefined }));
+  await expect(jobs).rejects.toMatchObject({ code: 'INVALID_QUEUE_ARGUMENT' });
+});
+
 describe('rerun() without the class of a finished job', () => {
   const OPTIONS = { maxAttempts: 4, priority: 7, leaseSeconds: 45, expiresInSeconds: 600 };
   const PUSH = { group: 'acme', metadata: { tenant: 'acme' }, backoff: [5] };

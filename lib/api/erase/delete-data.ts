@@ -2,7 +2,6 @@
 import { type FailedJobsBackend, inKnownQueue, outcomesOf } from '../../contract/index.js';
 import { Batches, eraseMembers } from '../../features/batches/index.js';
 import { Keys } from '../../features/keys/index.js';
-import { Scheduler } from '../../features/schedules/index.js';
 import { eraseSteps, Steps } from '../../features/steps/index.js';
 import { deleteFailedJob, Tracker } from '../../features/tracking/index.js';
 import type { QueueConnection } from '../../queue/index.js';
@@ -31,7 +30,7 @@ export async function deleteData(connection: QueueConnection, targets: readonly 
 
 async function deleteJob(connection: QueueConnection, target: Target): Promise<boolean> {
   const { id, queue, links } = target;
-  const { records } = connection.feature(Tracker);
+  const { records, scheduleRuns } = connection.feature(Tracker);
   const status = links.isTracked ? await records.find(id) : undefined;
   const failedIn = target.failedIn ?? (status?.value?.state === 'failed' ? { queue } : undefined);
   if (failedIn && !(await deleteFailed(connection, id, failedIn))) return false;
@@ -39,7 +38,7 @@ async function deleteJob(connection: QueueConnection, target: Target): Promise<b
   if (links.hasSteps || links.parent) await eraseSteps(connection.feature(Steps), id, links.parent);
   if (!(await records.erase(id, queue, status))) return false;
   if (links.key) await connection.feature(Keys).forgetLast(queue, links.key, id);
-  if (links.schedule) await connection.feature(Scheduler).runs.eraseError(links.schedule, id);
+  if (links.schedule) await scheduleRuns.eraseError(links.schedule, id);
   return true;
 }
 

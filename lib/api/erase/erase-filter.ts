@@ -13,6 +13,7 @@ export type Verdict = boolean | Doubt;
 export class EraseFilter {
   /** Null for all queues. */
   readonly queues: readonly string[] | null;
+  readonly metadataKeys: readonly string[];
   /** The fields that say whose job it is. Unlike the others, they give the same verdict for as long as the job is stored. */
   readonly #identity: JobFilter;
   readonly #progress: JobFilter;
@@ -26,7 +27,12 @@ export class EraseFilter {
         'erase(): the filter needs one of metadata, group, key, name or text, so that it cannot select all jobs by mistake.',
       );
     }
+    if (Object.values(metadata ?? {}).includes(''))
+      throw new InvalidQueueArgumentException(
+        'erase(): metadata has an empty value. If it comes from a variable, check that this is set.',
+      );
     const queues = queuesOf(filter);
+    this.metadataKeys = Object.keys(metadata ?? {});
     this.queues = queues ?? null;
     this.#identity = { metadata, group, key, name, text, queues };
     this.#progress = progress;

@@ -11,6 +11,7 @@ import {
 import { Batches, removeIfErased } from '../../features/batches/index.js';
 import { type ErrorSample, Monitoring } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
+import { describe } from '../../internal/describe.js';
 import { inParts, type QueueConnection } from '../../queue/index.js';
 import { BULK_OPTIONS, type BulkOptions, type JobFilter } from '../inspect/index.js';
 import { deleteData } from './delete-data.js';
@@ -94,10 +95,18 @@ class Erasure {
       await this.#records?.removeExpired();
       await this.#marks?.keepOnly([...targets.values()].filter(({ id }) => obstacles.has(id)));
     }
-    return {
-      erased: sources + (this.#records?.successors ?? 0) + targets.size - obstacles.size,
-      remaining: [...obstacles, ...doubts].map(([id, reason]) => remainingJob(id, reason)),
-    };
+    const erased = sources + (this.#records?.successors ?? 0) + targets.size - obstacles.size;
+    const remaining = [...obstacles, ...doubts].map(([id, reason]) => remainingJob(id, reason));
+    if (erased + remaining.length === 0) this.#warnOfUnusedKeys();
+    return { erased, remaining };
+  }
+
+  /** An erasure with a wrong key looks like a complete one. */
+  #warnOfUnusedKeys(): void {
+    for (const key of this.#selection.unusedKeys ?? [])
+      this.#connection.warnOnce(
+        `erase(): nothing matches, and no stored job has the metadata key ${describe(key)}. Check that your pushes use this key.`,
+      );
   }
 
   async #select(): Promise<void> {
@@ -129,7 +138,8 @@ class Erasure {
   async #stop(): Promise<void> {
     const { signal } = this.#options;
     let changed = this.#selection.takeChanged();
-    for (let round = 1; round <= MOST_ROUNDS && !signal?.aborted; round += 1) {
+    for (let round = 1; round <= MOST_ROUNDS; round += 1) {
+      if (signal?.aborted) break;
       const mayPush = changed.some(({ message, timers }) => message ?? timers);
       await this.#marks?.add(changed);
       await stopJobs(this.#selection, changed, signal);

@@ -59,7 +59,7 @@ async function obstacleTo(
 ): Promise<RemainingReason | null> {
   const { connection, targets } = selection;
   const { id, message, links, carriers = [] } = target;
-  if (message === 'reserved') return 'running';
+  if (message === 'reserved' || (links.runsUntil ?? 0) > Date.now()) return 'running';
   // A dry run expects that a chain in a queue can be cut.
   if (carriers.some((each) => !targets.has(each.id) && !(isDryRun && each.queue))) return 'chained';
   const status = links.isTracked ? await connection.feature(Tracker).records.find(id) : null;

@@ -44,6 +44,8 @@ export class Selection {
   #changed = new Set<Target>();
   /** For each watched id, whether a job of that id has been seen. */
   readonly #watched = new Map<string, boolean>();
+  /** The keys of the filter's metadata that no job has had. It is undefined until a job has been seen. */
+  unusedKeys: readonly string[] | undefined;
 
   constructor(
     readonly connection: QueueConnection,
@@ -95,8 +97,10 @@ export class Selection {
   async consider(page: readonly (readonly [Sighting, Place])[]): Promise<void> {
     const pending: Promise<void>[] = [];
     const consider = (seen: Sighting, place: Place, carrier?: Sighting): void => {
-      const { id } = seen.job;
+      const { id, metadata } = seen.job;
       if (this.#watched.has(id)) this.#watched.set(id, true);
+      if (this.unusedKeys?.length !== 0)
+        this.unusedKeys = (this.unusedKeys ?? this.filter.metadataKeys).filter((key) => !(key in metadata));
       const verdict = this.targets.has(id) || this.filter.identifies(seen);
       if (verdict !== false) pending.push(this.#decide(seen, place, verdict, carrier));
     };

@@ -1,5 +1,5 @@
 // A job can be stored in several places at once. A sighting is what one of them says about it, with exact values.
-import { type JobBody, type Membership, type StoredFailedJob, type StoredJob } from '../../contract/index.js';
+import type { JobBody, Membership, StoredFailedJob, StoredJob } from '../../contract/index.js';
 import type { StoredResults } from '../../features/batches/index.js';
 import type { InboxJob } from '../../features/inbox/index.js';
 import type { ErrorSample } from '../../features/monitoring/index.js';
@@ -21,6 +21,8 @@ export interface Links {
   readonly schedule?: string | undefined;
   /** The hash of its unique key. */
   readonly key?: string | undefined;
+  /** The end of the lease that the erasure has taken from its worker. Until then, its handler may not have noticed. */
+  readonly runsUntil?: number | undefined;
 }
 
 export interface Sighting {

@@ -1,5 +1,11 @@
 // The first half of an erasure: no selected job may start, and none may stay in a queue. Their data is not touched yet.
-import { type BrowsingBackend, isBuiltIn, type JobBody, type StoredJob } from '../../contract/index.js';
+import {
+  type BrowsingBackend,
+  canBrowse,
+  isBuiltIn,
+  type JobBody,
+  type StoredJob,
+} from '../../contract/index.js';
 import { Batches, dropUnpushed } from '../../features/batches/index.js';
 import {
   cancelTracked,
@@ -103,10 +109,11 @@ async function fireTimer(connection: QueueConnection, name: string): Promise<voi
 async function remove(
   connection: QueueConnection,
   place: WaitingJobs,
-  { id, state, header }: StoredJob,
-  { queue, links }: Target,
+  stored: StoredJob,
+  target: Target,
 ): Promise<boolean> {
-  if (state === 'reserved') return false;
+  if (stored.state === 'reserved') return stopChain(connection, stored, target);
+  const [{ id, header }, { queue, links }] = [stored, target];
   const tracker = connection.feature(Tracker);
   // The job of a crashed worker counts as ready, but only an ack can remove it.
   const expired = header?.serial
@@ -117,6 +124,17 @@ async function remove(
     return false;
   // A worker that has just reserved a cancelled job drops it.
   return !links.isTracked || !(await tracker.records.find(id)).value?.isQueued;
+}
+
+/** No status can cancel a running untracked job, or the next job of its chain. So it deletes the message, and the worker's ack fails. */
+async function stopChain(connection: QueueConnection, stored: StoredJob, target: Target): Promise<boolean> {
+  const { backend } = connection;
+  const next = target.links.isTracked ? undefined : jobIn(stored)?.body.chain[0];
+  if (next === undefined || next.track !== undefined || !canBrowse(backend)) return false;
+  const reservation = await backend.findReservation?.(stored.queue, stored.id);
+  if (!reservation || !(await removeReserved(connection.feature(Tracker), reservation))) return false;
+  target.links = { ...target.links, runsUntil: reservation.job.dueAt?.getTime() };
+  return true;
 }
 
 /** Ends a chain before this job, if an earlier job that is not selected waits in its queue. */

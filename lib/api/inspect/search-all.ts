@@ -1,6 +1,11 @@
 import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
-import { canListQueues, parseArgument, QueueNotAdministrableException } from '../../contract/index.js';
+import {
+  canListQueues,
+  InvalidQueueArgumentException,
+  parseArgument,
+  QueueNotAdministrableException,
+} from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
 import {
@@ -48,6 +53,7 @@ export async function* searchAll(
 ): AsyncGenerator<JobSummary, void, undefined> {
   const filter = parseFilter('searchAll()', JOB_FILTER, given);
   parseArgument('searchAll()', OPTIONS, options);
+  assertOwnerIsDefined(given);
   const named = queuesOf(filter);
   // Without a state store there is no history to miss, unless the caller has asked for it.
   const wanted = statesOf(filter).filter(
@@ -97,6 +103,15 @@ async function allQueues(
     gaps.add(EMPTY_QUEUES_NOTE);
   }
   return known;
+}
+
+/** The loop often changes the jobs that it gets, and would then change those of every customer. */
+function assertOwnerIsDefined(filter: JobFilter): void {
+  for (const field of ['metadata', 'group', 'key'] as const)
+    if (field in filter && filter[field] === undefined)
+      throw new InvalidQueueArgumentException(
+        `searchAll(): ${field} is undefined. Give it a value, or leave it out to select jobs regardless of it.`,
+      );
 }
 
 /** Returns a function that reports each gap once. Its argument says how far the search has come. */

@@ -131,6 +131,7 @@ function withChanges(
   const budget = new SizeBudget(MAX_BODY_BYTES);
   for (const [name, given] of Object.entries(changes)) {
     const plan = planOf(definition, name);
+    assertKeepsValues(old.args, { [name]: given });
     const { parameter } = plan;
     const value =
       name === 'data' && extendsDefineJob(definition.target) ? mergedData(plan, old.args, given) : given;
@@ -175,7 +176,17 @@ function extendsDefineJob(target: object | null): boolean {
 function mergedData({ codec, property }: ArgumentPlan, old: WireObject, given: unknown): unknown {
   const stored = old[property];
   const data = stored === undefined ? undefined : (codec.schema?.input ?? codec).decode(stored, []);
-  return hasFields(data) && hasFields(given) ? { ...data, ...given } : given;
+  if (!hasFields(data) || !hasFields(given)) return given;
+  assertKeepsValues(data, given);
+  return { ...data, ...given };
+}
+
+/** A lookup that has found nothing must not destroy the only copy of a value. */
+function assertKeepsValues(stored: ArgumentChanges, changes: ArgumentChanges): void {
+  if (Object.entries(changes).some(([name, value]) => value === undefined && stored[name] !== undefined))
+    throw new InvalidQueueArgumentException(
+      'rerun(): args would replace a stored value with undefined. Give it a value, or leave it out to keep the stored one.',
+    );
 }
 
 export function hasFields(value: unknown): value is ArgumentChanges {

@@ -2,6 +2,7 @@ export * from './ahead.js';
 export * from './blocking.js';
 export * from './declared-schedule.js';
 export * from './due-schedules.js';
+export * from './exact-schedule.js';
 export * from './firing.js';
 export * from './listing.js';
 export * from './name-clashes.js';

@@ -2,7 +2,14 @@ import * as v from 'valibot';
 import { QueuedJob } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
-import { FINISHED_STATES, type FinishedJobState, type TrackedJobState, Tracker } from '../tracking/index.js';
+import {
+  FINISHED_STATES,
+  type FinishedJobState,
+  isDeletedError,
+  isErased,
+  type TrackedJobState,
+  Tracker,
+} from '../tracking/index.js';
 import { type Firing, RECENT_RUNS, type ScheduleState, shortError } from './schedule-record.js';
 
 /** Long enough for a yearly schedule. */
@@ -98,20 +105,23 @@ export class ScheduleRuns {
   }
 
   async #copy(name: string, id: string, at: number): Promise<void> {
-    const [status, known] = await Promise.all([
-      this.#connection.feature(Tracker).status(id),
-      this.#outcomes.read(name),
-    ]);
+    const tracker = this.#connection.feature(Tracker);
+    const [status, known] = await Promise.all([tracker.status(id), this.#outcomes.read(name)]);
     if (!status?.finishedAt || status.state === 'waiting' || status.state === 'running') return;
     // A job can outlive its schedule.
-    if (known.record === null && (await this.#schedules.read(name)).record === null) return;
+    const isRemoved = async () => (await this.#schedules.read(name)).record === null;
+    if (known.record === null && (await isRemoved())) return;
     const { state, finishedAt, error } = status;
     const outcome = { id, at, state, finishedAt: finishedAt.getTime(), error: error && shortError(error) };
-    await this.#outcomes.update(
+    const { value: outcomes } = await this.#outcomes.update(
       name,
       (stored) => newest([outcome, ...(stored ?? []).filter((each) => each.id !== id)]),
       known,
     );
+    // This write may have come after the removal of the schedule, or after the deletion of the job.
+    if (outcomes?.length === 1 && (await isRemoved())) return this.remove(name);
+    const current = error && (await tracker.records.read(id)).value;
+    if (current && (isErased(current) || isDeletedError(current.error))) await this.eraseError(name, id);
   }
 }
 

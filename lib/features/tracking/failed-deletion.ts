@@ -141,7 +141,11 @@ function isFailureOf(
   return phase === 'deleted' || (delivery.serial <= header.serial && delivery.wake === body.steps?.wake);
 }
 
-async function deleteData({ records, batches }: Tracker, job: QueuedJob, phase: Phase): Promise<void> {
+async function deleteData(
+  { records, batches, scheduleRuns }: Tracker,
+  job: QueuedJob,
+  phase: Phase,
+): Promise<void> {
   const { id, body } = job;
   const isDeleted = (delivery: FailedDelivery | undefined) => isFailureOf(job, phase, delivery);
   await batches.deleteCopies(body, isDeleted);
@@ -149,4 +153,5 @@ async function deleteData({ records, batches }: Tracker, job: QueuedJob, phase: 
     body.track && records.deleteData(id, isDeleted),
     deleteNotes(records, job, phase === 'listed'),
   ]);
+  if (body.schedule) await scheduleRuns.eraseError(body.schedule.name, id);
 }

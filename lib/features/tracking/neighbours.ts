@@ -8,6 +8,12 @@ export interface Neighbours {
   readonly batches: BatchHooks;
   readonly keys: KeyHooks;
   readonly debouncer: CancelListener;
+  readonly scheduleRuns: ScheduleRunHooks;
+}
+
+export interface ScheduleRunHooks {
+  /** Deletes the copy of a job's error from the latest runs of its schedule. */
+  eraseError(schedule: string, jobId: string): Promise<void>;
 }
 
 export interface CancelListener {

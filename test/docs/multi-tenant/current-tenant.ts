@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-export const TENANT = 'x-tenant-id';
+export const TENANT = 'tenant';
 export const currentTenant = new AsyncLocalStorage<string>();
 
 export function captureTenant(): Record<string, string | undefined> {

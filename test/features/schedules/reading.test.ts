@@ -10,6 +10,7 @@ import {
   type QueueSchedules,
   Sensitive,
 } from '../../../lib/index.js';
+import { openProcess, STORES, Task } from '../../support/erasure.js';
 import { memoryServers } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { openClient } from '../../support/worker/client.js';
@@ -75,6 +76,17 @@ class SendDigest {
   ) {}
 }
 
+it('shows no error of a deleted job after its status is gone', { tags: ['no-server'] }, async () => {
+  const { admin, schedules, start, failure } = await openProcess(await STORES.memory());
+  await schedules.upsert('report', { everySeconds: 600, job: new Task({ text: 'a', act: 'fail' }) });
+  const worker = await start();
+  const { id } = await failure(await schedules.runNow('report'));
+  await worker.stop();
+  await admin.failed.forget(id);
+  await admin.history.clear({ queue: 'work' });
+  expect((await schedules.get('report')).recentRuns).toMatchObject([{ id, state: 'failed', error: null }]);
+});
+
 describe('get() with showArgs', { tags: ['no-server'] }, () => {
   const encryption = { keys: [randomBytes(32).toString('base64')] };
   const digest = new SendDigest(new Date(1_000), 'hunter2');
@@ -102,6 +114,42 @@ describe('get() with showArgs', { tags: ['no-server'] }, () => {
     expect(await schedules.get('other', { showArgs: true })).toBeNull();
   });
 
+  it.each([
+    { everySeconds: 600, missed: 'once', overlap: 'allow' },
+    {
+      cron: '0 3 * * *',
+      timeZone: 'Europe/Berlin',
+      startAt: new Date('2100-01-01'),
+      endAt: new Date('2101-01-01'),
+      maxRuns: 3,
+      missed: 'skip',
+      overlap: 'skip',
+      queue: 'other',
+      priority: 2,
+      maxAttempts: 7,
+      backoff: [5, 10],
+      expiresInSeconds: 60,
+      group: 'acme',
+    },
+  ])('returns the options that upsert() needs to keep %j', async (settings) => {
+    const { schedules } = await stored();
+    await schedules.upsert('digest', { ...settings, job: digest, metadata });
+    const { options } = await schedules.get('digest', { showArgs: true });
+    expect(options).toEqual({ ...settings, metadata });
+    await schedules.upsert('digest', { ...options, job: digest });
+    expect((await schedules.get('digest', { showArgs: true })).options).toEqual(options);
+  });
+
+  it('leaves out the options that come from the class, so that they follow a new job', async () => {
+    const { client } = await openClient(await memoryServers());
+    const own = { queue: 'reports', priority: 1, maxAttempts: 9, expiresInSeconds: 5 };
+    const Report = defineJob<{ shop: string }>('report', { ...own, group: (each) => each.data.shop });
+    client.handle(Report, () => undefined);
+    await client.schedules.upsert('report', { everySeconds: 600, job: new Report({ shop: 'a' }) });
+    const { options } = await client.schedules.get('report', { showArgs: true });
+    expect(options).toEqual({ everySeconds: 600, missed: 'once', overlap: 'allow', metadata: {} });
+  });
+
   it('rejects without the key or the class', async () => {
     const { process } = await stored();
     const [withoutKey, withoutClass] = [await process({}), await process({ encryption }, false)];
@@ -120,6 +168,10 @@ describe('get() with showArgs', { tags: ['no-server'] }, () => {
 
   it('returns null for a schedule from code', async () => {
     const { schedules } = new ScheduleFixture(await memoryServers(), [{ name: 'tick', everySeconds: 600 }]);
-    expect(await schedules.get('tick', { showArgs: true })).toMatchObject({ args: null, metadata: null });
+    expect(await schedules.get('tick', { showArgs: true })).toMatchObject({
+      args: null,
+      metadata: null,
+      options: null,
+    });
   });
 });
