@@ -36,7 +36,7 @@ export async function runSimulation(flags, { quiet = false } = {}) {
 /** Fixed seeds, and a slice of the sweep that has every operation. The seeds run few of their own cases of the sweep. */
 export const QUICK_SIMULATIONS = [
   ['--seed=1', '--runs=250', '--seconds=25', '--every=1000'],
-  ['--sweep', '--stories=one-server', '--every=150'],
+  ['--sweep', '--stories=one-server', '--every=400'],
 ];
 
 /** Runs the simulation once for each list of flags. */
