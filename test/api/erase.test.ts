@@ -328,7 +328,7 @@ describe('erase()', () => {
 
   it('does not know an erased job that gets a signal', async () => {
     const { queue, admin } = await open();
-    const id = await queue.push(new Saga({ text: 'a', then: 'wait' }), { metadata });
+    const id = await queue.push(new Saga({ text: 'a', next: 'wait' }), { metadata });
     await admin.erase(ACME);
     await expect(queue.job(id).signal('approval')).rejects.toMatchObject({ code: 'UNKNOWN_JOB' });
   });
@@ -539,8 +539,8 @@ describe('erase() next to a worker that stands still', () => {
     /write|commit/.test(name) && request.includes(':results:');
 
   it.for([
-    ['a parked job', { text: 'acme:data', then: 'wait' }],
-    ['a child that does not match', { text: 'a', then: 'end', child: task().data }],
+    ['a parked job', { text: 'acme:data', next: 'wait' }],
+    ['a child that does not match', { text: 'a', next: 'end', child: task().data }],
   ] as const)('reports the message of %s until its ack', async ([, data]) => {
     const { queue, admin, stalled, release, traces } = await withStalledWorker(isAck);
     await queue.push(new Saga(data));

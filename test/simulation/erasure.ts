@@ -62,15 +62,15 @@ export async function findErased(ledger: Ledger, dump: () => Promise<string[]>, 
       if (job && goneAt(ledger, job.plan) <= at) ledger.traces.push({ job, at, line });
 }
 
-/** Exception: a process that has stood still since before the clean result, or a request that is as late, can still finish its work. */
+/** Exception: a process that is frozen for longer than its lease during an erasure, or a request that is as late, can still finish its work. */
 function mayComeLate(ledger: Ledger, job: Job, time: number) {
-  const gone = goneAt(ledger, job.plan);
+  const [begun, gone] = [ledger.actions.find(({ type }) => type === 'erase').at, goneAt(ledger, job.plan)];
   return ledger.faults.some(
     ({ type, at, ms }) =>
       /freeze|slow|late-request/.test(type) &&
       ms >= ledger.leaseMs &&
       at < gone &&
-      gone < at + ms &&
+      begun < at + ms &&
       at + ms <= time + 1_000,
   );
 }
