@@ -35,7 +35,8 @@ export function erasure(scene: Scene) {
       depth === 0 && scene.chance(0.3)
         ? withSteps(childRate, 1)
         : plain(childRate, { track: undefined, delaySeconds: undefined });
-    if (scene.chance(0.4)) job.steps[1] = { name: 'child2', type: 'child', child: createChild() };
+    const hasChild = scene.chance(0.4);
+    if (hasChild) job.steps[1] = { name: 'child2', type: 'child', child: createChild() };
     else if (scene.chance(0.4)) {
       job.steps[1] = { name: 'wait2', type: 'wait' };
       scene.act('signal', job, scene.near(job, 'reply start end'));
