@@ -14,8 +14,8 @@ export interface Target {
   isOwn: boolean;
   /** Where its message was seen, unless that is known to be gone since. */
   message?: 'waiting' | 'reserved' | 'outbox' | undefined;
-  /** It was seen in several messages, as after a repeated push or the early wake-up of a parked job. */
-  hasCopies?: true;
+  /** How many more waiting messages it may have, as after a repeated push. A scan can also return one message twice. */
+  repeats?: number;
   /** Where it is or may be among the failed jobs. */
   failedIn?: { readonly backend?: FailedJobsBackend; readonly queue: string } | undefined;
   hasOutcome?: true;
@@ -152,10 +152,15 @@ export class Selection {
 }
 
 function notePlace(target: Target, { job }: Sighting, place: Place): void {
-  if (place.type === 'queue' && target.message) target.hasCopies = true;
-  if (place.type === 'queue') target.message = job.state === 'running' ? 'reserved' : 'waiting';
+  if (place.type === 'queue') noteMessage(target, job.state === 'running' ? 'reserved' : 'waiting');
   else if (place.type === 'outbox') target.message = 'outbox';
   else if (place.type === 'failed') target.failedIn = place;
   else if (place.type === 'outcome') target.hasOutcome = true;
   else if (place.type === 'timer') (target.timers ??= []).push(place.name);
+}
+
+/** Every read returns the reserved messages again, so only a waiting one must be remembered. */
+function noteMessage(target: Target, message: 'waiting' | 'reserved'): void {
+  if (target.message !== 'waiting') target.message = message;
+  else if (message === 'waiting') target.repeats = (target.repeats ?? 0) + 1;
 }

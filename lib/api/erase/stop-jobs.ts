@@ -48,6 +48,9 @@ export async function stopJobs(
     if (signal?.aborted) return;
     await Promise.all(part.map((target) => cutOut(selection, target).then(() => stop(connection, target))));
   }
+  const repeated = targets.filter(({ repeats = 0, message }) => repeats > 0 && message === undefined);
+  for (const target of repeated) [target.message, target.repeats] = ['waiting', (target.repeats ?? 1) - 1];
+  if (repeated.length > 0) await stopJobs(selection, repeated, signal);
 }
 
 export function byBatch(targets: Iterable<Target>): Map<string, Target[]> {
@@ -57,9 +60,7 @@ export function byBatch(targets: Iterable<Target>): Map<string, Target[]> {
 
 /** On Redis, each of them would otherwise take a search of its queue. */
 async function removeUntracked({ backend }: QueueConnection, targets: readonly Target[]): Promise<void> {
-  const waiting = targets.filter(
-    ({ message, links, hasCopies }) => message === 'waiting' && !links.isTracked && !hasCopies,
-  );
+  const waiting = targets.filter(({ message, links }) => message === 'waiting' && !links.isTracked);
   for (const [queue, jobs] of Map.groupBy(waiting, (target) => target.queue)) {
     const ids = jobs.map(({ id }) => id);
     const removed = new Set(isBuiltIn(backend) ? await backend.removeJobs(queue, ids) : []);
@@ -68,21 +69,21 @@ async function removeUntracked({ backend }: QueueConnection, targets: readonly T
 }
 
 async function stop(connection: QueueConnection, target: Target): Promise<void> {
-  const { id, links, message, hasCopies, timers = [] } = target;
+  const { id, links, message, timers = [] } = target;
   const isDequeued = links.isTracked ? await cancel(connection.feature(Tracker), target) : undefined;
   const fireTimers = () => Promise.all(timers.map((name) => fireTimer(connection, name)));
   // A timer may push the job, and another may wait for its removal.
   await fireTimers();
   target.message = undefined;
-  if (!hasCopies && (isDequeued ?? (message === undefined && timers.length === 0))) return;
+  if (isDequeued ?? (message === undefined && timers.length === 0)) return;
   // It may have failed since it was seen.
   target.failedIn ??= { queue: target.queue };
+  // `removeUntracked()` has searched the whole queue, and the next read finds a job that has moved since.
+  const search = message && links.isTracked ? 'all' : 'newest';
   for (const place of connection.waitingPlaces) {
-    const find = () => place.findJob(target.queue, id, message ? 'all' : 'newest');
-    let stored = await find();
-    while (stored && (await remove(connection, place, stored, target)))
-      stored = hasCopies ? await find() : null;
-    if (stored) target.message = stored.state === 'reserved' ? 'reserved' : 'waiting';
+    const stored = await place.findJob(target.queue, id, search);
+    if (stored && !(await remove(connection, place, stored, target)))
+      target.message = stored.state === 'reserved' ? 'reserved' : 'waiting';
   }
   await fireTimers();
 }
