@@ -179,8 +179,8 @@ export class Settler {
   /** `erase()` stops an untracked chain by deleting the message of its running job. */
   async #wasTaken(job: QueuedJob): Promise<boolean> {
     const { handle: receipt, leaseSeconds: seconds, body } = job;
-    if (body.track || body.chain.length === 0 || seconds === null || !this.#backend.capabilities.browse)
-      return false;
+    const isBroker = !this.#backend.capabilities.atomicFollowUps;
+    if (body.track || body.chain.length === 0 || seconds === null || isBroker) return false;
     return (await this.attempt(job, { operation: 'extend', receipt, seconds })).status === 'stale';
   }
 
