@@ -17,6 +17,9 @@ import { isTested } from '../support/servers.js';
 const ACME = { metadata: { tenant: 'acme' } };
 
 describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %s', (name) => {
+  // These cases take long on a SQL server, and run the same code on SQLite.
+  const slow = { tags: ['postgres', 'mariadb'].includes(name) ? ['release'] : [] };
+
   async function planted() {
     const store = await STORES[name]();
     const process = await openProcess(store, { monitoring: true });
@@ -47,7 +50,7 @@ describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %
     expect(await linesWith(store, 'acme')).toEqual([]);
   });
 
-  it('leaves nothing although one call after another is killed', async () => {
+  it('leaves nothing although one call after another is killed', slow, async () => {
     const { store, process, others } = await planted();
     const random = new Random(7);
     let kills = 0;
@@ -90,7 +93,7 @@ describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %
     expect(await admin.erase(ACME)).toEqual({ erased: 1, remaining: [] });
   });
 
-  it('leaves nothing while ten workers run, retry and chain its jobs', async () => {
+  it('leaves nothing while ten workers run, retry and chain its jobs', slow, async () => {
     const store = await STORES[name]();
     const process = await openProcess(store, { monitoring: true });
     const { queue, runs } = process;

@@ -1,3 +1,4 @@
+// @module-tag no-server
 import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
 import { FlowProducer, Queue, QueueEvents, Worker } from '../../lib/bullmq.js';
