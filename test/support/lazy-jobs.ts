@@ -10,7 +10,7 @@ import {
   type OutcomeStore,
   type QueueBackend,
 } from '../../lib/contract/index.js';
-import { Job, type JobClass } from '../../lib/jobs/index.js';
+import { Job, type JobClass, type JobDelivery } from '../../lib/jobs/index.js';
 import type { PushOptions } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
@@ -178,15 +178,15 @@ export class LazyQueue {
 
   /** Starts one job, whose handler waits for `finish()`. Until then, its worker neither renews the lease nor polls the status. */
   async begin(process = this.process()) {
-    const [started, finished] = [deferred(), deferred<unknown>()];
-    const running = this.runNext(() => (started.resolve(), finished.promise), process);
+    const [started, finished] = [deferred<JobDelivery>(), deferred<unknown>()];
+    const running = this.runNext((delivery) => (started.resolve(delivery), finished.promise), process);
     const finish = (result?: unknown) => (finished.resolve(result), running);
     this.#context.onTestFinished(() => void finished.resolve(undefined));
-    await started.promise;
+    const delivery = await started.promise;
     const earlier = process.intercept;
     process.intercept = (name, call, args) =>
       name === 'lookUp' ? finished.promise.then(call) : earlier(name, call, args);
-    return { process, finish };
+    return { process, delivery, finish };
   }
 
   /** Ends the lease of the last job that a process has reserved. */

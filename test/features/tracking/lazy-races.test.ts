@@ -1,6 +1,6 @@
 // The races of a job that has no record (ADR 0094). Each backend has its own statements for them.
 import { describe, expect, it } from 'vitest';
-import { FailJobException, Job, QueueConsumer, type QueuedJob } from '../../../lib/index.js';
+import { FailJobException, QueueConsumer, type QueuedJob } from '../../../lib/index.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
 import { POLL_MS } from '../../../lib/state/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
@@ -20,11 +20,6 @@ const KINDS: [string, Kind][] = [
   ['a grouped job', { options: { group: 'acme', delaySeconds: 0.01 } }],
   ['a job in a limited queue', { prepare: ({ admin, name }) => admin.setLimits(name, { concurrency: 2 }) }],
 ];
-
-@Job({ track: true, leaseSeconds: 0.3 })
-class BriefJob {
-  handle(): void {}
-}
 
 const fail = () => Promise.reject(new FailJobException('No.'));
 
@@ -316,13 +311,12 @@ describeWithLazyJobs('a lazy job', (open) => {
 
     it('does not return to a history that has dropped it', async (context) => {
       const queue = open(context);
-      const job = await queue.push(new BriefJob(), { maxAttempts: 100 });
-      const first = await queue.begin(queue.process({}, [BriefJob]));
-      // On a busy machine, another of these short leases may end.
-      const second = queue.start(undefined, {}, queue.process({}, [BriefJob]));
-      await job.result();
-      await queue.drained();
-      await second.stop();
+      const job = await queue.push('job', { maxAttempts: 3 });
+      const first = await queue.begin();
+      // Unlike `expireLease()`, this also ends the lease by the worker's own clock.
+      await first.delivery.extend({ seconds: 0.001 });
+      await queue.runNext();
+      expect(await job.status()).toMatchObject({ state: 'succeeded', attempts: 2 });
       expect(await queue.admin.history.clear({ queue: queue.name })).toBe(1);
       await first.finish('late');
       expect(await queue.homeOf(job.id)).toBe('');
