@@ -1,6 +1,8 @@
 // @module-tag no-server
 import Database from 'better-sqlite3';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Tracker } from '../../lib/features/tracking/index.js';
+import { removeExpiredOutcomes } from '../../lib/features/tracking/outcome-expiry.js';
 import {
   connectQueue,
   InvalidQueueArgumentException,
@@ -522,8 +524,8 @@ describe('erase()', () => {
 
 describe('erase() next to a worker that stands still', () => {
   /** The worker waits before the chosen requests until the test releases it. */
-  async function withStalledWorker(isStalled: (name: string, request: string) => boolean) {
-    const process = await open();
+  async function withStalledWorker(isStalled: (name: string, request: string) => boolean, options = {}) {
+    const process = await open({}, options);
     const [stalled, released] = [deferred(), deferred()];
     const worker = await openProcess(process.store, {}, async (name, call, args) => {
       if (isStalled(name, JSON.stringify(args))) await (stalled.resolve(), released.promise);
@@ -577,12 +579,24 @@ describe('erase() next to a worker that stands still', () => {
     expect(await traces()).toEqual([]);
   });
 
-  it('finds a result that the worker stores behind the scan', async () => {
-    const { admin, store, release, traces } = await withUnstoredResult();
+  async function withUnstoredFailure() {
+    const storesFailure = (name, request) => /write|commit/.test(name) && request.includes(':failure:');
+    const process = await withStalledWorker(storesFailure, { failedJobs: false });
+    await process.queue.batch([{ job: task('acme:data', 'fail'), metadata }]);
+    await process.stalled;
+    await waitFor('the ack', async () => (await process.queue.counts('work')).reserved === 0);
+    return process;
+  }
+
+  it.for([
+    ['a result', withUnstoredResult],
+    ['a failure without a failed job', withUnstoredFailure],
+  ] as const)('finds %s that the worker stores behind the scan', async ([, prepare]) => {
+    const { admin, store, release, traces } = await prepare();
     const state = (await store.backend()()).stateStore();
     const scans = await state.scans();
     const hasJournal = async () => (await traces()).some((line) => line.includes('"timer:'));
-    // The scan passes the parts of flows before the worker goes on, and reads all other records afterwards.
+    // The scan passes the parts of batches before the worker goes on, and reads all other records afterwards.
     const late = (scan) => async (page) => {
       release();
       await waitFor('the end of the journal', async () => !(await hasJournal()));
@@ -591,6 +605,26 @@ describe('erase() next to a worker that stands still', () => {
     };
     vi.spyOn(state, 'scans').mockResolvedValueOnce(scans.map(late));
     await eraseAll({ admin }, ACME);
+    expect(await traces()).toEqual([]);
+  });
+
+  it('finds an outcome that a worker with a shorter retention turns into a record meanwhile', async () => {
+    const { queue, admin, start, store, traces } = await open({ track: true });
+    await start();
+    await queue.job(await queue.push(task(), ACME)).result();
+    const { outcomes } = await store.backend()();
+    const { connection } = (await openProcess(store, { history: { maxAgeSeconds: 60 } })).queue;
+    const { now, records } = await outcomes.oldest();
+    vi.spyOn(outcomes, 'oldest').mockImplementationOnce(async () => {
+      const inAnHour = {
+        oldest: async () => ({ now: now + 3_600_000, records }),
+        list: outcomes.list.bind(outcomes),
+      };
+      const own = { limit: 10, ownQueues: ['work'] };
+      expect(await removeExpiredOutcomes(connection.feature(Tracker).records, inAnHour, own)).toBe(1);
+      return outcomes.oldest();
+    });
+    expect(await admin.erase(ACME)).toEqual({ erased: 1, remaining: [] });
     expect(await traces()).toEqual([]);
   });
 });

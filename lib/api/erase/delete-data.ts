@@ -18,8 +18,8 @@ export async function deleteData(connection: QueueConnection, targets: readonly 
     await eraseMembers(connection.feature(Batches), batch, places);
   }
   // An outcome can be hidden by its expiry, or by a record of its job.
-  const withOutcomes = gone.filter(({ hasOutcome }) => hasOutcome);
-  for (const [queue, jobs] of Map.groupBy(withOutcomes, (target) => target.queue)) {
+  const tracked = gone.filter(({ links }) => links.isTracked);
+  for (const [queue, jobs] of Map.groupBy(tracked, (target) => target.queue)) {
     const ids = jobs.map(({ id }) => id);
     await outcomesOf(connection.backend)?.remove(queue, ids);
   }

@@ -1,9 +1,15 @@
-import { type BuiltInStateStore, canBrowse, outcomesOf, type ScannedRecord } from '../../contract/index.js';
+import {
+  type BuiltInStateStore,
+  canBrowse,
+  keepsFailedJobs,
+  outcomesOf,
+  type ScannedRecord,
+} from '../../contract/index.js';
 import {
   BATCH_PREFIX,
+  batchBusySince,
   Batches,
   dataInPart,
-  flowBusySince,
   type MemberFailure,
   resultsInJournal,
 } from '../../features/batches/index.js';
@@ -34,7 +40,7 @@ import {
 } from './sightings.js';
 
 const DELETE_LIMIT = 1_000;
-const FLOWS_AT_ONCE = 20;
+const BATCHES_AT_ONCE = 20;
 const HISTORY_PAGE = 200;
 /** The times of the history are from the clocks of workers. */
 const CLOCK_MARGIN_MS = 2_000;
@@ -53,7 +59,7 @@ export class RecordScan {
   /** Another connection keeps its records here too. */
   #isShared = false;
   #historyReadAt = 0;
-  readonly #busyFlows = new Set<string>();
+  readonly #busyBatches = new Set<string>();
 
   constructor(selection: Selection, store: BuiltInStateStore, options: BulkOptions) {
     this.#selection = selection;
@@ -62,21 +68,14 @@ export class RecordScan {
   }
 
   async read(): Promise<void> {
-    const { connection, filter } = this.#selection;
     this.#historyReadAt = Date.now();
+    // An outcome can turn into a record, but not the other way round.
+    await this.#readOutcomes();
     for await (const records of recordPages(await this.#store.scans(), this.#options.signal)) {
       await this.#selection.consider(records.flatMap((record) => this.#sightingsIn(record)));
       for (const record of records) if (record.kind === SUCCESSOR_KIND) await this.#eraseSuccessor(record);
     }
-    await this.#readBusyFlows();
-    const outcomes = connection.isOwnStateStore && outcomesOf(connection.backend);
-    const scans = outcomes
-      ? await outcomeScans(outcomes, () => '', { queues: filter.queues, includesExpired: true })
-      : [];
-    for await (const records of recordPages(scans, this.#options.signal))
-      await this.#selection.consider(
-        records.flatMap((record) => this.#inStatus(record, { type: 'outcome' })),
-      );
+    await this.#readBusyBatches();
     await this.#dropForeign();
   }
 
@@ -118,15 +117,26 @@ export class RecordScan {
     await deleteInBatches(DELETE_LIMIT, (limit) => this.#store.removeExpired(limit));
   }
 
-  /** A worker can move a result from a journal that the scan has yet to reach into a part that it has passed. */
-  async #readBusyFlows(): Promise<void> {
+  async #readOutcomes(): Promise<void> {
+    const { connection, filter } = this.#selection;
+    const outcomes = connection.isOwnStateStore && outcomesOf(connection.backend);
+    if (!outcomes) return;
+    const scans = await outcomeScans(outcomes, () => '', { queues: filter.queues, includesExpired: true });
+    for await (const records of recordPages(scans, this.#options.signal))
+      await this.#selection.consider(
+        records.flatMap((record) => this.#inStatus(record, { type: 'outcome' })),
+      );
+  }
+
+  /** A worker can move a result or a failure from a journal that the scan has yet to reach into a part that it has passed. */
+  async #readBusyBatches(): Promise<void> {
     const { records } = this.#selection.connection.feature(Batches);
-    const read = async (flow: string): Promise<void> => {
-      for await (const parts of records.pagesOfParts(flow))
+    const read = async (batch: string): Promise<void> => {
+      for await (const parts of records.pagesOfParts(batch))
         await this.#selection.consider(parts.flatMap((part) => this.#inBatchPart(part)));
     };
-    for (const flows of inParts(this.#busyFlows, { maxCount: FLOWS_AT_ONCE }))
-      await Promise.all(flows.map(read));
+    for (const batches of inParts(this.#busyBatches, { maxCount: BATCHES_AT_ONCE }))
+      await Promise.all(batches.map(read));
   }
 
   #sightingsIn(record: ScannedRecord): Seen[] {
@@ -163,8 +173,10 @@ export class RecordScan {
 
   #inTimer(record: ScannedRecord): Seen[] {
     const { name } = record;
-    const flow = flowBusySince(record, this.#historyReadAt - CLOCK_MARGIN_MS);
-    if (flow !== null) this.#busyFlows.add(flow);
+    // Only a flow has results, and a failure that is among the failed jobs has been seen there.
+    const onlyFlows = keepsFailedJobs(this.#selection.connection.backend);
+    const batch = batchBusySince(record, this.#historyReadAt - CLOCK_MARGIN_MS, { onlyFlows });
+    if (batch !== null) this.#busyBatches.add(batch);
     if (!/"(header|owner)":/.test(record.value)) return [];
     const value: unknown = orUndefined(() => JSON.parse(record.value));
     if (value === undefined) return this.#unreadable(record);

@@ -18,7 +18,6 @@ export interface Target {
   repeats?: number;
   /** Where it is or may be among the failed jobs. */
   failedIn?: { readonly backend?: FailedJobsBackend; readonly queue: string } | undefined;
-  hasOutcome?: true;
   /** The id that the BullMQ classes show. */
   bullMqId?: string | undefined;
   /** The names of the timers that had a copy of it. */
@@ -155,7 +154,6 @@ function notePlace(target: Target, { job }: Sighting, place: Place): void {
   if (place.type === 'queue') noteMessage(target, job.state === 'running' ? 'reserved' : 'waiting');
   else if (place.type === 'outbox') target.message = 'outbox';
   else if (place.type === 'failed') target.failedIn = place;
-  else if (place.type === 'outcome') target.hasOutcome = true;
   else if (place.type === 'timer') (target.timers ??= []).push(place.name);
 }
 
