@@ -16,6 +16,7 @@ export * from './receiver.js';
 export * from './spacing.js';
 export * from './reported-value.js';
 export * from './resend.js';
+export * from './rewrite-waiting.js';
 export * from './settler.js';
 export * from './telemetry.js';
 export * from './transfer.js';

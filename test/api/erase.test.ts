@@ -370,6 +370,26 @@ describe('erase()', () => {
     expect(runs).toEqual(['globex:first']);
   });
 
+  it.for(['an erasure', 'a reschedule'])('keeps a chain cut that %s has read before', async (what) => {
+    const { queue, admin, store, traces } = await open({ track: true });
+    const [first] = await queue.chain([
+      task('globex:first'),
+      { job: task(), group: 'acme' },
+      { job: task('initech:last'), group: 'initech' },
+    ]);
+    const { intercept, frozen, thaw } = freezingAt((name) => name === 'rescheduleJob');
+    const other = await openProcess(store, { track: true }, intercept);
+    const late =
+      what === 'an erasure'
+        ? other.admin.erase({ group: 'initech' })
+        : other.queue.job(first).reschedule({ delaySeconds: 60 });
+    await frozen;
+    expect(await admin.erase({ group: 'acme' })).toEqual({ erased: 1, remaining: [] });
+    thaw();
+    expect(await late).toEqual(what === 'an erasure' ? { erased: 1, remaining: [] } : true);
+    expect(await traces()).toEqual([]);
+  });
+
   it.for(['its schedule', 'its error'])('leaves no trace of %s if a run is recorded late', async (what) => {
     const store = await STORES.memory();
     const { intercept, frozen, thaw } = freezingAt(

@@ -203,6 +203,41 @@ describeOnEachSite(
       expect(await drain()).toEqual([...new Set(ids).difference(new Set(removals.flat()))]);
     });
 
+    it.for(['the same job', 'other jobs'])('removes a job while another call removes %s', async (what) => {
+      const ids = idsOf(await store(1_500));
+      const oldest = ids[0]!;
+      // The unknown ids make the other call end later.
+      const unknown = Array.from({ length: 5_000 }, (_, index) => String(index));
+      const [found] = await Promise.all([
+        backend.removeJobs(queue, [oldest]).then(() => backend.findJob(queue, oldest)),
+        backend.removeJobs(queue, what === 'the same job' ? [oldest, ...unknown] : ids.slice(700, 800)),
+      ]);
+      expect(found).toBeNull();
+    });
+
+    it('yields a job that is deferred for a moment while it reads many delayed jobs', async () => {
+      await store(1.5 * SCAN_PAGE_JOBS, () => ({ delaySeconds: 600 }));
+      const [deferred] = await store(1);
+      const seen: string[] = [];
+      for await (const page of backend.scanJobs([queue]).pages()) {
+        seen.push(...idsOf(page));
+        for (const { receipt } of await backend.reserve([queue], 1))
+          await backend.settle([{ operation: 'release', receipt, changes: {}, delaySeconds: 60 }]);
+      }
+      expect(seen).toContain(deferred!.id);
+    });
+
+    it.for([{}, { group: 'a' }, { args: { text: 'é'.repeat(5_000) } }])(
+      'replaces a body only if nobody has changed it (%#)',
+      async (shape) => {
+        const [{ id, body: ifBody }] = (await store(1, () => shape)) as [NewJob];
+        const change = (body: string) => ({ delaySeconds: 0, body, ifBody });
+        expect(await backend.rescheduleJob!(queue, id, change(`${ifBody} `))).toBe(true);
+        expect(await backend.rescheduleJob!(queue, id, change(`${ifBody}  `))).toBe(false);
+        expect(await backend.findJob(queue, id)).toMatchObject({ body: `${ifBody} ` });
+      },
+    );
+
     it('scans every record of the state store, while others are deleted', async () => {
       const state = backend.stateStore();
       const names = ['a', 'b', 'c', 'd', 'e'];

@@ -4,6 +4,7 @@ import {
   canBrowse,
   isBuiltIn,
   type JobBody,
+  type JobReschedule,
   type StoredJob,
 } from '../../contract/index.js';
 import { Batches, dropUnpushed } from '../../features/batches/index.js';
@@ -16,7 +17,14 @@ import {
   Tracker,
   trackingRemovals,
 } from '../../features/tracking/index.js';
-import { inParts, jobIn, type QueueConnection, secondsUntil, type WaitingJobs } from '../../queue/index.js';
+import {
+  inParts,
+  jobIn,
+  type QueueConnection,
+  rewriteWaiting,
+  secondsUntil,
+  type WaitingJobs,
+} from '../../queue/index.js';
 import type { Selection, Target } from './selection.js';
 
 /** Concurrent calls share their requests. */
@@ -149,7 +157,7 @@ async function cutOut({ connection, targets }: Selection, target: Target): Promi
   target.carriers = left;
 }
 
-/** Returns false if the job is no longer waiting. Every call cuts at the same place, so several may run at once. */
+/** Returns false if the job is no longer waiting. */
 async function cutChain(
   connection: QueueConnection,
   { id, queue }: Pick<StoredJob, 'id' | 'queue'>,
@@ -160,12 +168,9 @@ async function cutChain(
     const job = stored && jobIn(stored);
     // A job with steps has a second copy of its chain in the state store.
     if (!stored || !job || stored.state === 'reserved' || job.body.steps) continue;
-    const body = JSON.parse(Buffer.from(stored.body).toString()) as JobBody;
-    const end = body.chain.findIndex((link) => targets.has(link.id));
+    const end = job.body.chain.findIndex((link) => targets.has(link.id));
     if (end < 0) return true;
-    const delaySeconds = stored.dueAt ? secondsUntil(stored.dueAt) : 0;
-    const shortened = JSON.stringify({ ...body, chain: body.chain.slice(0, end) });
-    if (!(await place.rescheduleJob?.(queue, id, { delaySeconds, body: shortened }))) return false;
+    if (!(await rewriteWaiting(place, { queue, id }, stored, (current) => cutAt(end, current)))) return false;
     if (connection.hasStateStore)
       await connection
         .feature(Tracker)
@@ -173,4 +178,12 @@ async function cutChain(
     return true;
   }
   return false;
+}
+
+function cutAt(end: number, { body, dueAt }: StoredJob): JobReschedule {
+  const fields = JSON.parse(Buffer.from(body).toString()) as JobBody;
+  return {
+    delaySeconds: dueAt ? secondsUntil(dueAt) : 0,
+    body: JSON.stringify({ ...fields, chain: fields.chain.slice(0, end) }),
+  };
 }

@@ -2,9 +2,9 @@ import type { ClearScope } from '../../contract/index.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 
-/** The delayed jobs come first, so that a job that becomes ready meanwhile is not missed. */
+/** The keys are read in the order in which a job moves. Another call can move one from `pending` to `prioritized`. */
 const DELAYED = ['delayed', 'group-delayed'];
-const READY = ['prioritized', 'pending', 'group-ready'];
+const READY = ['pending', 'prioritized', 'group-ready'];
 
 /** The times that `pushedAt` can have, whose year has four digits. */
 const EARLIEST = Date.parse('0000-01-01T00:00:00.000Z');

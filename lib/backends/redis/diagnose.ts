@@ -8,7 +8,7 @@ import type { RedisSettings } from './redis.options.js';
 import { isReply, replyCodeOf } from './server-errors.js';
 
 /** An account without any of these is a viewer's. */
-const WRITES = ['SET', 'DEL', 'LPUSH', 'RPUSH', 'ZADD', 'HSET'];
+const WRITES = ['SET', 'DEL', 'LPUSH', 'ZADD', 'HSET'];
 
 const LOSSES = {
   none: 'Neither appendonly nor save is set, so all jobs are lost when Redis stops.',

@@ -8,7 +8,7 @@ const FLAGS_PER_COMMAND = 1_000;
 
 /**
  * Implements `BuiltInBackend.removeJobs()`. It flags the ids that have no locator, and finds those in one pass. The flags of a
- * caller that crashes stay until their ids are removed again, or until the queue's stale locators are deleted.
+ * caller that crashes stay until the queue's stale locators are deleted.
  */
 export async function removeJobs(
   keyspace: Keyspace,
@@ -38,6 +38,6 @@ export async function removeJobs(
   } finally {
     const key = queueKey(keyspace.prefix, queue, 'locators');
     for (const part of partsOf(flagged, FLAGS_PER_COMMAND))
-      await keyspace.connection.send('hdel', [key, ...part.map((id) => `?${id}`)]);
+      await keyspace.connection.send('hdel', [key, ...part.map((id) => `?${token} ${id}`)]);
   }
 }

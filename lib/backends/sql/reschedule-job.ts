@@ -1,4 +1,9 @@
-import { delayMsOf, hasCompletionMark, type JobReschedule } from '../../contract/index.js';
+import {
+  delayMsOf,
+  type GuardedReschedule,
+  hasCompletionMark,
+  isExpectedBody,
+} from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, run } from './dialects/statement.js';
 import type { SqlSession, SqlValue } from './executor/sql-executor.js';
@@ -10,7 +15,7 @@ export async function rescheduleJob(
   session: SqlSession,
   dialect: SqlDialect,
   { queue, id }: { readonly queue: string; readonly id: string },
-  { delaySeconds, body }: JobReschedule,
+  { delaySeconds, body, ...guard }: GuardedReschedule,
 ): Promise<boolean> {
   const delayMs = delayMsOf(delaySeconds);
   const change = {
@@ -22,7 +27,9 @@ export async function rescheduleJob(
   const tried = new Set<string>();
   for (let isChanged = false; ;) {
     const rows = await all(session, dialect.sql.findJob, { queue, id });
-    if (rows.some((row) => hasCompletionMark(decodeStoredBody(row['body'])))) return false;
+    const bodies = rows.map((row) => decodeStoredBody(row['body']));
+    if (bodies.some(hasCompletionMark) || !bodies.some((stored) => isExpectedBody(guard, stored)))
+      return false;
     const before = tried.size;
     // A push that is repeated after a crash can store a job twice.
     for (const row of rows) {

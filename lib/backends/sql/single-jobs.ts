@@ -1,4 +1,4 @@
-import type { JobReschedule } from '../../contract/index.js';
+import type { GuardedReschedule } from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import { textList } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
@@ -37,7 +37,7 @@ export class SingleJobs {
     return row && decode(row);
   }
 
-  async reschedule(queue: string, id: string, change: JobReschedule): Promise<boolean> {
+  async reschedule(queue: string, id: string, change: GuardedReschedule): Promise<boolean> {
     if (!isStorableId(id)) return false;
     return this.#client.session((session, dialect) => rescheduleJob(session, dialect, { queue, id }, change));
   }

@@ -1,6 +1,20 @@
-// The method with which a built-in backend gives a failed job new arguments.
+// How a built-in backend replaces the body of a waiting or failed job.
+import type { JobReschedule, StoredJob } from '../optional/browsing.js';
 import type { FailedJobsBackend, RetryOutcome } from '../optional/failed-jobs.js';
 import type { QueueBackend } from '../queue-backend.js';
+
+/** A custom backend ignores `ifBody`. It cannot erase jobs, so nothing but a due time changes in its bodies. */
+export interface GuardedReschedule extends JobReschedule {
+  /** `rescheduleJob()` returns false if the job has another body by now. */
+  readonly ifBody?: StoredJob['body'];
+}
+
+export function isExpectedBody(
+  { ifBody }: Pick<GuardedReschedule, 'ifBody'>,
+  body: StoredJob['body'],
+): boolean {
+  return ifBody === undefined || Buffer.from(ifBody).equals(Buffer.from(body));
+}
 
 /** A valid body with the id and the group of the old one, and the envelope version that it needs. */
 export interface NewBody {

@@ -1,7 +1,8 @@
 import {
   type BrowsingBackend,
   canBrowse,
-  type JobReschedule,
+  type GuardedReschedule,
+  isExpectedBody,
   type JobState,
   type NewJob,
   type QueueBackend,
@@ -115,15 +116,13 @@ export class Outbox implements Staging {
   }
 
   /** Like the method of a backend, for a job of the target. */
-  async rescheduleJob(_queue: string, id: string, { delaySeconds, body }: JobReschedule): Promise<boolean> {
+  async rescheduleJob(_queue: string, id: string, change: GuardedReschedule): Promise<boolean> {
     const stored = await this.backend.findJob(this.queue, id);
     const entry = stored && entryOf(stored);
-    if (entry === null) return false;
-    const job = { ...entry, delaySeconds, body: body ?? entry.body };
-    return (
-      (await this.backend.rescheduleJob?.(this.queue, id, rowOf(job, this.queue, this.holdsDelayOf(job)))) ??
-      false
-    );
+    if (!stored || !entry || !isExpectedBody(change, entry.body)) return false;
+    const job = { ...entry, delaySeconds: change.delaySeconds, body: change.body ?? entry.body };
+    const row = { ...rowOf(job, this.queue, this.holdsDelayOf(job)), ifBody: stored.body };
+    return (await this.backend.rescheduleJob?.(this.queue, id, row)) ?? false;
   }
 
   async #ageOfFirst(state: JobState): Promise<number | null> {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createHash } from 'node:crypto';
 import type { NewJob } from '../../../lib/contract/index.js';
+import { SETTLEMENTS } from '../../support/backends/jobs.js';
 import { newJob, newPrefix } from '../../support/redis/queue.js';
 import { openRecordedRedis } from '../../support/redis/recording.js';
 import { keysOf } from '../../support/redis/servers.js';
@@ -45,9 +46,21 @@ describe.runIf(isTested('redis'))('a removal of jobs from a backlog', () => {
 
   it('does not act on the flags of a caller that crashed', async () => {
     const { backend, client, key, jobs } = await backlog();
-    await client.hset(`${key}:locators`, `?${jobs[7]!.id}`, 'token');
+    await client.hset(`${key}:locators`, `?token ${jobs[7]!.id}`, '');
     expect(await backend.removeJobs('mail', [jobs[0]!.id])).toEqual([jobs[0]!.id]);
     expect(await backend.count('mail')).toMatchObject({ ready: JOBS - 1 });
+  });
+
+  it('finds every job although a malformed member returns to the list', async () => {
+    const { backend, client, key, jobs } = await backlog();
+    await client.rpush(`${key}:pending`, 'malformed');
+    const held = [...(await backend.reserve(['mail'], 1))];
+    const seen = new Set<string>();
+    for await (const page of backend.scanJobs(['mail']).pages()) {
+      for (const { id } of page) seen.add(id);
+      await backend.settle(held.splice(0).map(({ receipt }) => SETTLEMENTS.release(receipt)));
+    }
+    expect(jobs.filter(({ id }) => !seen.has(id))).toEqual([]);
   });
 
   it('makes a batch member cheap to remove by its id', async () => {

@@ -12,7 +12,7 @@ const LEASE_SECONDS = 0.05;
 const failure = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;
 
 /** Commands that write, each of which may be the one at which a script ends. */
-const WRITING = ['hset', 'hdel', 'zadd', 'zrem', 'lpush', 'rpush', 'ltrim'] as const;
+const WRITING = ['hset', 'hdel', 'zadd', 'zrem', 'lpush', 'ltrim'] as const;
 
 type SettlementOf = (receipt: ReservedItem['receipt']) => Settlement;
 

@@ -1,5 +1,5 @@
 -- Removes those of some jobs that have a locator, wait, and have no records. It flags the ids without a locator for
--- clear-matching.lua. A flag is a field of `locators` that holds the caller's token, so no other caller acts on it.
+-- clear-matching.lua. A flag is a field of `locators` with the caller's token in its name, so no other caller touches it.
 -- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes, outcomes
 -- ARGV: the token, then the ids.
 -- Result: for each of the first ids, 1 if its job was removed, 0 if it stays, or -1 if the id was flagged.
@@ -11,7 +11,7 @@ for i = 2, #ARGV do
   if bytes > MOST_BYTES then break end
   local found, outcome = by_locator(ARGV[i]), 0
   if not found then
-    redis.call('HSET', LOCATORS, '?' .. ARGV[i], ARGV[1])
+    redis.call('HSET', LOCATORS, '?' .. ARGV[1] .. ' ' .. ARGV[i], '')
     outcome = -1
   elseif not RUNNING_OF[found.name] and not may_have_records(found.job) then
     remove_job(found)

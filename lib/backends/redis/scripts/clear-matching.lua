@@ -42,7 +42,7 @@ end
 
 -- With a token, only the flagged jobs are worth reading.
 local function read_candidate(member)
-  if token and redis.call('HGET', LOCATORS, '?' .. (string.match(member, ID) or '')) ~= token then return nil end
+  if token and not redis.call('HGET', LOCATORS, '?' .. token .. ' ' .. (string.match(member, ID) or '')) then return nil end
   return read(member)
 end
 

@@ -16,7 +16,6 @@ local commands = {
   { 'STRLEN', PENDING },
   { 'EXISTS', PENDING },
   { 'LPUSH', PENDING, '' },
-  { 'RPUSH', PENDING, '' },
   { 'LLEN', PENDING },
   { 'LRANGE', PENDING, '0', '0' },
   { 'LTRIM', PENDING, '0', '0' },

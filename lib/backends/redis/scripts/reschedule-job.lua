@@ -1,15 +1,18 @@
 -- Gives a ready or delayed job a new delay, or promotes a delayed one.
 -- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, place, group-permits, group-turns, outcomes
--- ARGV: three values for parts/search.lua, the delay in ms (empty to promote), then optionally a ref (or empty) and a new body.
+-- ARGV: three values for parts/search.lua, the delay in ms (empty to promote), then optionally a ref (or empty), a new body, and
+-- the SHA-1 that the old body must have (or empty).
 -- Result: a cursor, or 0 if there is no such job, or 1.
 -- @types-first
--- @include locators-key, now, member, locate, ready, groups, member-in, notes, locators, ended, search, when-full
+-- @include locators-key, now, member, locate, ready, groups, member-in, notes, locators, ended, search, job-body, when-full
 local found, cursor = search(ARGV[1])
 if not found or RUNNING_OF[found.name] then return cursor or 0 end
 local name, value, job = found.name, found.value, found.job
 local key, is_delayed, is_grouped = KEY[name], string.find(name, 'delayed'), string.find(name, '^group')
 -- A job that became ready during the scan counts as promoted.
 if ARGV[4] == '' and not is_delayed then return ARGV[3] ~= '' and (tonumber(job[11]) or 0) >= began and 1 or 0 end
+
+if ARGV[7] and ARGV[7] ~= '' and redis.sha1hex(body_of(job)) ~= ARGV[7] then return 0 end
 
 run_when_full()
 local old_ref = job[13]

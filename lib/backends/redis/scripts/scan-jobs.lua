@@ -80,6 +80,19 @@ local function scan_sorted(name, score, last)
   return scan_until(redis.call('ZCARD', key))
 end
 
+-- Reads from the latest due time to the earliest, with the cursor of `scan_sorted`. A job that is retried again and again is
+-- due soon, so it has little time to move before the ready jobs are read.
+local function scan_delayed(name, score, last)
+  local key = KEY[name]
+  local unread = score and index_in(key, score, last) or redis.call('ZCARD', key)
+  if unread == 0 then return end
+  local values = redis.call('ZRANGE', key, math.max(unread - left, 0), unread - 1, 'WITHSCORES')
+  for i = #values - 1, 1, -2 do
+    visit(name, values[i], values[i + 1])
+    if is_spent() then return values[i + 1], values[i] end
+  end
+end
+
 local first_due = tonumber(redis.call('ZRANGE', DELAYED, 0, 0, 'WITHSCORES')[2]) or now
 local mark = ms(now - MARGIN_MS) .. ' ' .. ms(math.min(now - MARGIN_MS, first_due))
 local function reply(...)
@@ -90,7 +103,8 @@ local cursor = { ARGV[5], ARGV[6] }
 for place = tonumber(ARGV[4]) or 1, #SCANNED do
   if is_spent() then return reply(place) end
   local name = SCANNED[place]
-  cursor = name == 'pending' and { scan_list(cursor[1]) } or { scan_sorted(name, cursor[1], cursor[2]) }
+  local scan = string.find(name, 'delayed') and scan_delayed or scan_sorted
+  cursor = name == 'pending' and { scan_list(cursor[1]) } or { scan(name, cursor[1], cursor[2]) }
   if cursor[1] then return reply(place, unpack(cursor)) end
 end
 return reply()

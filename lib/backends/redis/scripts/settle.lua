@@ -32,7 +32,7 @@ local function return_plain(token, job, member, due, loses_place)
     if loses_place then job[12] = '' else keep_place(job, token) end
     if due then member = write(job) else make_ready(job, now) end
   elseif not due then
-    redis.call('RPUSH', PENDING, member)
+    redis.call('LPUSH', PENDING, member)
   end
   if due then redis.call('ZADD', DELAYED, due, member) end
   end_delivery(token)

@@ -27,7 +27,7 @@ end
 
 local function reclaim(member, lease_end, delivery)
   local job = read_reclaimed(member)
-  if not job then return redis.call('RPUSH', PENDING, member) end
+  if not job then return redis.call('LPUSH', PENDING, member) end
   keep_place(job, delivery)
   make_ready(job, lease_end)
 end

@@ -4,7 +4,7 @@
 local PAGE_SIZE = 1000
 
 -- In the order in which a job moves, so that a job that becomes ready or reserved between two pages is not missed.
-local SCANNED = { 'delayed', 'prioritized', 'pending', 'leased', 'group-delayed', 'group-ready', 'group-leased' }
+local SCANNED = { 'delayed', 'pending', 'prioritized', 'leased', 'group-delayed', 'group-ready', 'group-leased' }
 
 local place, offset, began = string.match(ARGV[3], '^(%d+) (%d+) (%S+)$')
 place, offset, began = tonumber(place) or 1, tonumber(offset) or 0, tonumber(began) or now
