@@ -21,16 +21,13 @@ export async function withSimulation(use) {
   return use(file).finally(() => rm(dirname(file), { recursive: true }));
 }
 
-/** However many seeds it runs, it counts as one test. With `quiet`, it prints only if it fails. */
-export async function runSimulation(flags, { quiet = false } = {}) {
+/** Returns the exit code. With `quiet`, it prints only if it fails. */
+async function runProgram(file, flags, quiet) {
   const measures = flags.includes('--coverage') && !flags.includes('--help');
-  const code = await withSimulation(async (file) => {
-    const env = measures ? { ...process.env, NODE_V8_COVERAGE: dirname(file) } : process.env;
-    const result = await runNode([file, ...flags], { capture: quiet, env });
-    if (result.code !== 0) process.stdout.write(result.output);
-    return measures && result.code === 0 ? Number(!(await reportCoverage(file))) : result.code;
-  });
-  return { passed: Number(code === 0), failed: Number(code !== 0), code };
+  const env = measures ? { ...process.env, NODE_V8_COVERAGE: dirname(file) } : process.env;
+  const { code, output } = await runNode([file, ...flags], { capture: quiet, env });
+  if (code !== 0) process.stdout.write(output);
+  return measures && code === 0 ? Number(!(await reportCoverage(file))) : code;
 }
 
 /** Fixed seeds, and a slice of the sweep that has every operation. The seeds run few of their own cases of the sweep. */
@@ -39,16 +36,14 @@ export const QUICK_SIMULATIONS = [
   ['--sweep', '--stories=one-server', '--every=400'],
 ];
 
-/** Runs the simulation once for each list of flags. */
-export async function runSimulations(runs, options) {
-  const total = { passed: 0, failed: 0, code: 0 };
-  for (const flags of runs) {
-    const result = await runSimulation(flags, options);
-    for (const name of ['passed', 'failed']) total[name] += result[name];
-    total.code ||= result.code;
-  }
-  return total;
+/** Runs the simulation for all lists of flags at once. However many seeds a run has, it counts as one test. */
+export async function runSimulations(runs, { quiet = false } = {}) {
+  const codes = await withSimulation((file) =>
+    Promise.all(runs.map((flags) => runProgram(file, flags, quiet))),
+  );
+  const failures = codes.filter((code) => code !== 0);
+  return { passed: codes.length - failures.length, failed: failures.length, code: failures[0] ?? 0 };
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url))
-  process.exitCode = (await runSimulation(process.argv.slice(2))).code;
+  process.exitCode = (await runSimulations([process.argv.slice(2)])).code;

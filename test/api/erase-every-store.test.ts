@@ -17,8 +17,7 @@ import { isTested } from '../support/servers.js';
 const ACME = { metadata: { tenant: 'acme' } };
 
 describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %s', (name) => {
-  // These cases take long on a SQL server, and run the same code on SQLite.
-  const slow = { tags: ['postgres', 'mariadb'].includes(name) ? ['release'] : [] };
+  const slow = { tags: ['memory', 'redis'].includes(name) ? [] : ['release'] };
 
   async function planted() {
     const store = await STORES[name]();

@@ -8,8 +8,10 @@ const COUNT = 11_500;
 
 describeOnEachSite(
   'the default retention of failed jobs',
-  (servers) => {
-    it('keeps every job that an outage has failed, and reports the pile', async () => {
+  (servers, name) => {
+    const tags = name === 'redis' ? [] : ['release'];
+
+    it('keeps every job that an outage has failed, and reports the pile', { tags }, async () => {
       const fixture = new FeatureFixture(servers);
       onTestFinished(() => fixture.stop());
       const causes = async () =>

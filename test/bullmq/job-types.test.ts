@@ -37,6 +37,8 @@ test.each(['bullmq', 'bullmq-5'])(
 
 test('jobs are typed without BullMQ', () => expect(problemsOf([JOB_PROGRAM], null)).toBe(''));
 
-test.each(['bullmq', 'bullmq-5'])('jobs are typed with exactOptionalPropertyTypes, next to %s', (installed) =>
-  expect(problemsOf([JOB_PROGRAM], installed, { exactOptionalPropertyTypes: true })).toBe(''),
+test.each(['bullmq', 'bullmq-5'])(
+  'jobs are typed with exactOptionalPropertyTypes, next to %s',
+  { tags: ['release'] },
+  (installed) => expect(problemsOf([JOB_PROGRAM], installed, { exactOptionalPropertyTypes: true })).toBe(''),
 );

@@ -78,7 +78,8 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
   test('reports a server that pushes have filled, although a small write still passes', async () => {
     const server = await privateRedis(['--maxmemory', '4mb']);
     const backend = await openRedis({ url: server.url });
-    const push = async () => (await backend.store([newJob({ body: `"${'x'.repeat(20_000)}"` })]))[0].status;
+    const push = async () =>
+      (await backend.store([newJob({ args: { text: 'x'.repeat(20_000) } })]))[0].status;
     while ((await push()) === 'applied');
     expect((await backend.checkServer()).write).toMatchObject({ status: 'rejecting' });
   });

@@ -119,17 +119,21 @@ test('on every linked page, text stays text and sensitive values are absent', as
   expect(pages).toEqual(expect.arrayContaining(['job', 'batch', 'queue', 'workers', 'schedules']));
 });
 
-test('a job of nearly 16 MiB and a malformed one open as small pages, and the assets stay under 100 KB', async () => {
-  const { get, queue } = await startDashboard();
-  const large = await queue.push(new Pay('x'.repeat(16 * 2 ** 20 - 1_000)));
-  const malformed = { ...newJob({ queue: 'pay' }), body: '{hunter2' };
-  await queue.connection.backend.store([malformed]);
-  for (const query of [`page=job&id=${large}`, `page=job&id=${malformed.id}`, 'page=queue&queue=pay']) {
-    const { status, text } = await get(query);
-    expect([status, text.length < 100_000, text.includes('hunter2')]).toEqual([200, true, false]);
-  }
-  expect(Buffer.byteLength([...ASSETS.values()].join(''))).toBeLessThan(100_000);
-});
+test(
+  'a job of nearly 16 MiB and a malformed one open as small pages, and the assets stay under 100 KB',
+  { tags: ['release'] },
+  async () => {
+    const { get, queue } = await startDashboard();
+    const large = await queue.push(new Pay('x'.repeat(16 * 2 ** 20 - 1_000)));
+    const malformed = { ...newJob({ queue: 'pay' }), body: '{hunter2' };
+    await queue.connection.backend.store([malformed]);
+    for (const query of [`page=job&id=${large}`, `page=job&id=${malformed.id}`, 'page=queue&queue=pay']) {
+      const { status, text } = await get(query);
+      expect([status, text.length < 100_000, text.includes('hunter2')]).toEqual([200, true, false]);
+    }
+    expect(Buffer.byteLength([...ASSETS.values()].join(''))).toBeLessThan(100_000);
+  },
+);
 
 test('actions steer jobs, groups and limits, and invalid input changes nothing', async () => {
   const { post, queue, admin } = await startDashboard();

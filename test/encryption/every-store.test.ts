@@ -152,7 +152,10 @@ describe.each(SITES)('on %s with the state in %s', (jobs, state) => {
     return PLACES.filter((place) => reveals(text, markerOf(place)));
   }
 
-  test('without a key, the search finds every marker', async () => {
+  // This tests the test below.
+  const tags = ['memory', 'sqlite'].includes(jobs) ? [] : ['release'];
+
+  test('without a key, the search finds every marker', { tags }, async () => {
     expect(await revealedWith()).toEqual(PLACES);
   });
 

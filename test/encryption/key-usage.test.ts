@@ -249,20 +249,24 @@ describe('on SQLite', FAST, () => {
     ]);
   });
 
-  test('a scan that is cut short calls no key unused, and --full-scan reads the rest', async () => {
-    const store = await sqliteStore();
-    const { queue } = await connect(backendOf(store, keyed(KEY)));
-    const large = (count: number, length: number) =>
-      Array.from({ length: count }, () => new Plain({ text: 'x'.repeat(length) }));
-    for (const job of large(60, 1_000_000)) await queue.push(job);
-    await queue.push(send());
-    const env = { ...store.env, ...ROTATED };
-    // The newest jobs are read too, because a key that a deploy has just added is there.
-    expect(needsOf(await doctor(store.env), OLD_ID)).toEqual(['missing', 'ready']);
-    await queue.pushMany(large(30, 1));
-    expect(needsOf(await doctor(env), OLD_ID)).toEqual(['unknown']);
-    expect(needsOf(await doctor(env, ['--full-scan']), OLD_ID)).toEqual(['ready']);
-  });
+  test(
+    'a scan that is cut short calls no key unused, and --full-scan reads the rest',
+    { tags: ['release'] },
+    async () => {
+      const store = await sqliteStore();
+      const { queue } = await connect(backendOf(store, keyed(KEY)));
+      const large = (count: number, length: number) =>
+        Array.from({ length: count }, () => new Plain({ text: 'x'.repeat(length) }));
+      for (const job of large(60, 1_000_000)) await queue.push(job);
+      await queue.push(send());
+      const env = { ...store.env, ...ROTATED };
+      // The newest jobs are read too, because a key that a deploy has just added is there.
+      expect(needsOf(await doctor(store.env), OLD_ID)).toEqual(['missing', 'ready']);
+      await queue.pushMany(large(30, 1));
+      expect(needsOf(await doctor(env), OLD_ID)).toEqual(['unknown']);
+      expect(needsOf(await doctor(env, ['--full-scan']), OLD_ID)).toEqual(['ready']);
+    },
+  );
 
   test('a list that cannot be read leaves a key unknown', async () => {
     const findings = await doctorWith(

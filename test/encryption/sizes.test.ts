@@ -60,7 +60,7 @@ test.each([219, 256])(
   },
 );
 
-test('a parked job keeps its arguments, 100 cursors and 100 signals', async () => {
+test('a parked job keeps its arguments, 100 cursors and 100 signals', { tags: ['release'] }, async () => {
   const app = await open();
   const got = [];
   app.handle(Order, async (_, { steps }) => {

@@ -149,8 +149,8 @@ test.each(['onModuleInit', 'onModuleDestroy'])(
   'the process ends if a rejection leaves %s hanging',
   async (hook) => {
     const hanging = deferred();
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'], shouldAdvanceTime: true });
     const hang = () => {
-      vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
       forget();
       hanging.resolve(undefined);
       return new Promise(() => undefined);

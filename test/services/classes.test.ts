@@ -87,7 +87,7 @@ describe('services that share a queue', () => {
     await Promise.all([billing.client.close(), mailer.client.close()]);
   });
 
-  it('run their backlogs at nearly their own speed while both are busy', async () => {
+  it('run their backlogs at nearly their own speed while both are busy', { tags: ['release'] }, async () => {
     const servers = await memoryServers();
     const options = { handle: () => sleep(20), features: { intercept: settlesIn(1) } };
     const [billing, mailer] = [

@@ -104,6 +104,7 @@ test.each([
 
 test.each(['unknown', 'newer', 'deferring'] as const)(
   'a worker that must fetch one job at a time gets through %s jobs too',
+  { tags: ['release'] },
   async (kind) => {
     const fixture = await crowded(kind);
     await fixture.push('own', { queue: 'low' });
@@ -114,6 +115,7 @@ test.each(['unknown', 'newer', 'deferring'] as const)(
 
 test.each(['unknown', 'deferring'])(
   'a worker gets through the %s jobs of a queue whose limit keeps its polls short',
+  { tags: ['release'] },
   async (kind) => {
     const backend = memory({ limits: { high: { concurrency: 1 } } })({ warn() {} });
     // The next poll overtakes the settlement, finds the queue at its limit, and waits.
@@ -193,7 +195,7 @@ test('a deferred job keeps its delay in a queue that is far from its limit', asy
   expect(fixture.begun.length).toBeGreaterThanOrEqual(30 * 10);
 });
 
-test('a worker with several slots gets through deferring jobs', async () => {
+test('a worker with several slots gets through deferring jobs', { tags: ['release'] }, async () => {
   const fixture = await crowded('deferring');
   await fixture.push('own', { queue: 'low' });
   start(fixture, { concurrency: 10 });

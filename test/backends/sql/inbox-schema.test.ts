@@ -1,3 +1,5 @@
+// @module-tag release
+// @module-tag versions
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import * as v from 'valibot';

@@ -1,3 +1,5 @@
+// @module-tag release
+// @module-tag versions
 import { readFileSync } from 'node:fs';
 import { Client, Pool } from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

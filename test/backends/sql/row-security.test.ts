@@ -1,3 +1,5 @@
+// @module-tag release
+// @module-tag versions
 import { describe, expect, it } from 'vitest';
 import type { SqlOptions } from '../../../lib/sql.js';
 import { isTested } from '../../support/servers.js';

@@ -1,3 +1,5 @@
+// @module-tag release
+// @module-tag versions
 // A move by logical replication copies the rows of the tables, and leaves their sequences at the start.
 import { describe, expect, it } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { expect, it, type TestContext } from 'vitest';
+import { describe, expect, it, type TestContext } from 'vitest';
 import { QueueConsumer } from '../../../lib/api/index.js';
 import { FailJobException, isClearing, type NewJob, type StateWrite } from '../../../lib/contract/index.js';
 import type { BatchOptions } from '../../../lib/features/batches/index.js';
@@ -307,9 +307,8 @@ describeOnEachSite('batches and flows', (servers, backend) => {
   });
 
   // RabbitMQ shows 1,000 failed jobs at a time, and the other backends have pages of that size.
-  it.skipIf(backend === 'sqs').for([3, ...(/memory|sqlite/.test(backend) ? [] : [1_010])])(
-    'loses its copies of %i members in a flush',
-    async (size, context) => {
+  describe.skipIf(backend === 'sqs').for([3, 1_010])('with %i members', (size) => {
+    it('loses its copies in a flush', { tags: size > 3 ? ['release'] : [] }, async (context) => {
       const { name, queue, admin, worker } = open(context);
       const batch = await queue.batch(
         Array.from({ length: size }, () => job('a')),
@@ -325,6 +324,6 @@ describeOnEachSite('batches and flows', (servers, backend) => {
         0,
         { state: 'failed', failed: size },
       ]);
-    },
-  );
+    });
+  });
 });

@@ -1,3 +1,5 @@
+// @module-tag release
+// @module-tag versions
 import { Module } from '@nestjs/common';
 import { describe, expect, it } from 'vitest';
 import { defineJob, JobHandler, KinetisQueueModule } from '../../../lib/index.js';

@@ -34,22 +34,28 @@ test('a job starts no step beyond the limit, fails and is undone', async () => {
   expect(site.ran).toEqual([...Array(135).fill('page'), 'undo first']);
 });
 
-test('parallel steps store no large value beyond the limit, unless an undo needs it', async () => {
-  const site = await manualSite();
-  const job = await site.begin(async (steps) => {
-    const pages = Array.from({ length: 200 }, (_, number) => steps.run(`page-${number}`, () => page(number)));
-    const later = () => sleep(50).then(() => page(0));
-    await Promise.all([
-      ...pages,
-      steps.run('last', later, { undo: (value) => site.ran.push(`undo ${value.length}`) }),
-    ]);
-  });
-  await site.pass(2);
-  expect(await job.status()).toMatchObject({ state: 'failed', error: { name: 'InvalidStepException' } });
-  expect(site.ran).toEqual(['undo 250000']);
-});
+test(
+  'parallel steps store no large value beyond the limit, unless an undo needs it',
+  { tags: ['release'] },
+  async () => {
+    const site = await manualSite();
+    const job = await site.begin(async (steps) => {
+      const pages = Array.from({ length: 200 }, (_, number) =>
+        steps.run(`page-${number}`, () => page(number)),
+      );
+      const later = () => sleep(50).then(() => page(0));
+      await Promise.all([
+        ...pages,
+        steps.run('last', later, { undo: (value) => site.ran.push(`undo ${value.length}`) }),
+      ]);
+    });
+    await site.pass(2);
+    expect(await job.status()).toMatchObject({ state: 'failed', error: { name: 'InvalidStepException' } });
+    expect(site.ran).toEqual(['undo 250000']);
+  },
+);
 
-test('the results of children count towards the limit', async () => {
+test('the results of children count towards the limit', { tags: ['release'] }, async () => {
   const site = await manualSite();
   site.plain = () => page(0);
   const job = await site.begin((steps) => {
@@ -62,7 +68,7 @@ test('the results of children count towards the limit', async () => {
   expect(await job.status()).toMatchObject({ state: 'failed', error: { name: 'InvalidStepException' } });
 });
 
-test('a job that was pushed without the limit finishes', async () => {
+test('a job that was pushed without the limit finishes', { tags: ['release'] }, async () => {
   const site = await manualSite();
   const stringify = JSON.stringify;
   const earlier = vi

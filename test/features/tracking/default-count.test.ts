@@ -49,14 +49,18 @@ async function fillHistory(
 describeOnEachSite(
   'a history in memory',
   (servers) => {
-    it('keeps 100,000 jobs and those with their own retention, and reports that it is full', async () => {
-      const { fixture, size, areKept, causes } = await fillHistory(servers, 'full', 101_500);
-      fixture.start({ queues: ['full'] });
-      await eventually('the trim', async () => (await size()) === 100_002);
-      expect(await areKept()).toEqual([true, false, true]);
-      expect(await fixture.queue.find('own-1', { queue: 'full' })).not.toBeNull();
-      expect(await causes()).toContain('history-full');
-    });
+    it(
+      'keeps 100,000 jobs and those with their own retention, and reports that it is full',
+      { tags: ['release'] },
+      async () => {
+        const { fixture, size, areKept, causes } = await fillHistory(servers, 'full', 101_500);
+        fixture.start({ queues: ['full'] });
+        await eventually('the trim', async () => (await size()) === 100_002);
+        expect(await areKept()).toEqual([true, false, true]);
+        expect(await fixture.queue.find('own-1', { queue: 'full' })).not.toBeNull();
+        expect(await causes()).toContain('history-full');
+      },
+    );
 
     it('reports nothing while it has room', async () => {
       const { causes } = await fillHistory(servers, 'roomy', 10);
@@ -76,7 +80,7 @@ describeOnEachSite(
 describeOnEachSite(
   'a history on SQL',
   (servers) => {
-    it('is limited only by age', async () => {
+    it('is limited only by age', { tags: ['release'] }, async () => {
       const { fixture, areKept, causes } = await fillHistory(servers, 'long', 100_100);
       const worker = fixture.worker({ queues: ['long'] });
       const running = worker.run();

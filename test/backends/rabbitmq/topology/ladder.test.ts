@@ -61,7 +61,7 @@ function* delays(): Generator<number> {
   yield 4_194_303;
 }
 
-it('the tiers that a key passes sum to the delay, from 1 to 4,194,303 s', () => {
+it('the tiers that a key passes sum to the delay, from 1 to 4,194,303 s', { tags: ['release'] }, () => {
   const lowestFirst = ladderQueues('q').map((name) => {
     const queue = whole.find((step) => step.kind === 'queue' && step.name === name);
     return queue?.kind === 'queue' ? Number(queue.arguments['x-message-ttl']) / 1_000 : Number.NaN;
