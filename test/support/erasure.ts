@@ -29,6 +29,9 @@ const READS = {
   zset: ['zrange', 0, -1],
 };
 
+const MYSQL_TABLES =
+  'select table_name as name from information_schema.tables where table_schema = database()';
+
 async function sqlStore(connection, query, tablesQuery) {
   await migrateSqlQueue(connection, { inbox: connection.driver === 'sqlite' });
   return {
@@ -96,11 +99,8 @@ export const STORES = {
       'postgresql',
       "select schemaname || '.' || tablename as name from pg_tables where tablename like 'kinetis%'",
     ),
-  mariadb: () =>
-    onSqlServer(
-      'mariadb',
-      'select table_name as name from information_schema.tables where table_schema = database()',
-    ),
+  mariadb: () => onSqlServer('mariadb', MYSQL_TABLES),
+  mysql: () => onSqlServer('mysql', MYSQL_TABLES),
   async redis() {
     const [prefix, client] = [`kinetis_test_${randomBytes(6).toString('hex')}`, plainClient()];
     onTestFinished(() => deleteKeys(client, prefix).finally(() => client.disconnect()));

@@ -18,10 +18,8 @@ limit /*if postgresql sqlite: kinetis_limit() */ /*if mysql: :limit */;
 
 -- name: waitForRows
 -- Locks rows, and returns the ids of those that are left when other transactions have released them.
-select /*if postgresql: id */ /*if mysql: cast(id as char) as id */ /*if sqlite: cast(id as text) as id */
+select /*if postgresql: id */ /*if sqlite: cast(id as text) as id */
 from /*if postgresql: kinetis_queue_inbox where id = any ((select :ids::bigint[])::bigint[]) for update */
-  /*if mysql: json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
-  straight_join kinetis_queue_inbox force index (primary) on id = given.wanted for update */
   /*if sqlite: kinetis_queue_inbox indexed by kinetis_queue_inbox_id where id in (select value from json_each(:given)) */;
 
 -- name: removeRows

@@ -47,6 +47,13 @@ from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
 straight_join kinetis_queue_inbox inbox force index (primary) on id = given.wanted
 for update /*!80001 of inbox */ skip locked;
 
+-- name: waitForRows
+-- Locks rows, and returns the ids of those that are left when other transactions have released them.
+select cast(id as char) as id
+from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
+straight_join kinetis_queue_inbox inbox force index (primary) on id = given.wanted
+for update /*!80001 of inbox */;
+
 -- name: removeRows
 -- Deletes rows that this transaction has locked. A scan of a small table would wait for the rows of open transactions.
 delete kinetis_queue_inbox
