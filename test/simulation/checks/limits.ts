@@ -9,6 +9,12 @@ const START_MS = 200;
 
 const isIn = ({ plan }: Job, group?: string) => group === undefined || plan.options.group === group;
 
+/** A failed job with steps needs more requests to start again. */
+const isSlowResume = ({ job, deliveredAt, at }: Pick<Run, 'job' | 'deliveredAt' | 'at'>) =>
+  job.plan.class === 'steps' &&
+  job.failures.some((failure) => failure.at < deliveredAt) &&
+  job.entries.some((entry) => entry.at === at && at - deliveredAt > START_MS);
+
 /** A step that runs again in a delivery has to pass the limits like a new delivery. */
 const isInlineRetry = (run: Run) => run.type === 'step' && runBefore(run)?.deliveredAt === run.deliveredAt;
 
@@ -52,7 +58,7 @@ function* rateHolds(ledger: Ledger, jobs: Job[], { max, perSeconds, burst = 0 })
   ] as const) {
     // Exception: a start that is delayed after its fetch falls into a later window.
     const starts = all.filter(
-      ({ process, deliveredAt, at }) => !ledger.wasHeldUp(process, deliveredAt, at, 1),
+      (start) => !ledger.wasHeldUp(start.process, start.deliveredAt, start.at, 1) && !isSlowResume(start),
     );
     for (const first of starts) {
       const window = starts.filter(
