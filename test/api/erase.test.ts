@@ -599,9 +599,9 @@ describe('erase() next to a worker that stands still', () => {
     expect(await traces()).toEqual([]);
   });
 
-  async function withUnstoredFailure() {
+  async function withUnstoredFailure(failedJobs) {
     const storesFailure = (name, request) => /write|commit/.test(name) && request.includes(':failure:');
-    const process = await withStalledWorker(storesFailure, { failedJobs: false });
+    const process = await withStalledWorker(storesFailure, { failedJobs });
     await process.queue.batch([{ job: task('acme:data', 'fail'), metadata }]);
     await process.stalled;
     await waitFor('the ack', async () => (await process.queue.counts('work')).reserved === 0);
@@ -610,7 +610,8 @@ describe('erase() next to a worker that stands still', () => {
 
   it.for([
     ['a result', withUnstoredResult],
-    ['a failure without a failed job', withUnstoredFailure],
+    ['a failure without a failed job', () => withUnstoredFailure(false)],
+    ['a failure in a queue that keeps none', () => withUnstoredFailure({ queues: { work: false } })],
   ] as const)('finds %s that the worker stores behind the scan', async ([, prepare]) => {
     const { admin, store, release, traces } = await prepare();
     const state = (await store.backend()()).stateStore();

@@ -1,10 +1,4 @@
-import {
-  type BuiltInStateStore,
-  canBrowse,
-  keepsFailedJobs,
-  outcomesOf,
-  type ScannedRecord,
-} from '../../contract/index.js';
+import { type BuiltInStateStore, canBrowse, outcomesOf, type ScannedRecord } from '../../contract/index.js';
 import {
   BATCH_PREFIX,
   batchBusySince,
@@ -173,9 +167,7 @@ export class RecordScan {
 
   #inTimer(record: ScannedRecord): Seen[] {
     const { name } = record;
-    // Only a flow has results, and a failure that is among the failed jobs has been seen there.
-    const onlyFlows = keepsFailedJobs(this.#selection.connection.backend);
-    const batch = batchBusySince(record, this.#historyReadAt - CLOCK_MARGIN_MS, { onlyFlows });
+    const batch = batchBusySince(record, this.#historyReadAt - CLOCK_MARGIN_MS);
     if (batch !== null) this.#busyBatches.add(batch);
     if (!/"(header|owner)":/.test(record.value)) return [];
     const value: unknown = orUndefined(() => JSON.parse(record.value));

@@ -46,12 +46,8 @@ export function resultsInJournal({ name }: Part, stored: unknown): StoredResults
 }
 
 /** Returns the id of the batch in a timer, if a worker may have stored a member's result or failure since a time. */
-export function batchBusySince(
-  { name, value }: Part,
-  since: number,
-  { onlyFlows }: { readonly onlyFlows: boolean },
-): string | null {
-  if (!name.startsWith(BATCH_PREFIX) || (onlyFlows && !value.includes('"kind":"flow"'))) return null;
+export function batchBusySince({ name, value }: Part, since: number): string | null {
+  if (!name.startsWith(BATCH_PREFIX)) return null;
   const isBusy = (batch: BatchRecord) =>
     countsOf(batch).pending > 0 || (batch.finishedAt ?? Infinity) >= since;
   return orUndefined(() => isBusy(JSON.parse(value) as BatchRecord)) ? name.slice(BATCH_PREFIX.length) : null;
