@@ -245,7 +245,7 @@ export class QueueAdmin {
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
   get history(): JobHistory {
     this.#connection.state('history');
-    return new JobHistory(this.#tracker.records);
+    return new JobHistory(this.#tracker);
   }
 
   /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
@@ -289,7 +289,7 @@ export class QueueAdmin {
   async limits(queue: string, options: { readonly groups?: number } = {}): Promise<LimitStatus> {
     parseArgument('limits(): queue', NAME, queue);
     const { groups } = parseArgument('limits()', LIMITS_OPTIONS, options);
-    return this.#connection.feature(Limits).status(queue, groups);
+    return this.#connection.feature(Limits).report(queue, groups);
   }
 
   /**

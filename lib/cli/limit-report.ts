@@ -8,7 +8,13 @@ import {
   type LimitStatus,
   NO_INTERVENTIONS,
 } from '../contract/index.js';
-import { Limits, overriddenLimits, overrideAge, pauseAge } from '../features/limits/index.js';
+import {
+  describeBudgetWait,
+  Limits,
+  overriddenLimits,
+  overrideAge,
+  pauseAge,
+} from '../features/limits/index.js';
 import { errorText } from '../queue/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
@@ -43,7 +49,7 @@ export async function openLimits(
 async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): Promise<LimitedCounts[]> {
   const result: LimitedCounts[] = [];
   for (const row of rows) {
-    const status = await connection.feature(Limits).status(row.queue, LARGEST_GROUPS);
+    const status = await connection.feature(Limits).report(row.queue, LARGEST_GROUPS);
     // A limit holds nothing back while no job is ready.
     const heldBy = row.ready > 0 || status.heldBy === 'paused' ? status.heldBy : null;
     const isPlain = status.limits === null && status.groups === 0 && !status.pausedGroups?.length;
@@ -83,6 +89,7 @@ export function formatLimits(
     );
   for (const pause of pauses) if (pause.group === null) lines.push(`paused ${pauseAge(pause)}`);
   if (heldBy !== null) lines.push(`held back by its ${LIMIT_NAMES[heldBy]}`);
+  lines.push(...(status.budgetWaits ?? []).map((wait) => describeBudgetWait(wait)));
   if (groups > 0) {
     const rows = largestGroups.map((each) => [
       each.group,
@@ -114,11 +121,12 @@ function reasonOf(group: GroupStatus, status: LimitStatus): string {
   return heldBy === null || waiting === 0 ? '' : LIMIT_NAMES[heldBy];
 }
 
-function describe({ concurrency, rate, ordered }: GroupLimits = {}): string[] {
+function describe({ concurrency, rate, budget, ordered }: GroupLimits = {}): string[] {
   return [
     ...(concurrency === undefined
       ? []
       : [`${formatCount(concurrency)} at a time${ordered ? ' in order' : ''}`]),
     ...(rate === undefined ? [] : [`${formatCount(rate.max)} every ${rate.perSeconds} s`]),
+    ...(budget === undefined ? [] : [`a budget of ${formatCount(budget.max)} every ${budget.perSeconds} s`]),
   ];
 }

@@ -39,6 +39,23 @@ export class Wakeup {
   }
 }
 
+/** Lets many callers act at the same moments, which are at least `intervalMs` apart. It has no timer while nothing waits. */
+export class Ticker {
+  #next: Promise<void> | undefined;
+  #tickedAt = -Infinity;
+
+  constructor(private readonly intervalMs: number) {}
+
+  next(): Promise<void> {
+    return (this.#next ??= sleep(Math.max(this.#tickedAt + this.intervalMs - performance.now(), 0)).then(
+      () => {
+        this.#next = undefined;
+        this.#tickedAt = performance.now();
+      },
+    ));
+  }
+}
+
 export interface BackoffOptions {
   readonly firstMs: number;
   readonly longestMs: number;

@@ -6,7 +6,7 @@ import {
   SECONDS_OPTION,
 } from '../contract/index.js';
 import { mayBeIgnored } from '../internal/observed-promise.js';
-import { knownOptions } from '../internal/options.js';
+import { finite, knownOptions } from '../internal/options.js';
 import type { JobSteps } from './job-steps.js';
 
 /**
@@ -22,7 +22,25 @@ export interface CompleteOptions {
 }
 
 const COMPLETE_OPTIONS = knownOptions(['transaction', 'result'] satisfies (keyof CompleteOptions)[]);
+const AMOUNT = finite('a finite number of 0 or more', 0, Number.MAX_SAFE_INTEGER);
 const RESOLVED = Promise.resolve();
+
+/**
+ * An amount that `JobDelivery.spend()` has taken.
+ *
+ * @publicApi
+ */
+export interface Spent {
+  /**
+   * Replaces the estimate with what the job has really used, and returns or takes the difference. It never waits for the budget,
+   * and an error of the state store is only logged.
+   *
+   * @throws InvalidQueueArgumentException if `actual` is negative or not finite
+   */
+  correct(this: void, actual: number): Promise<void>;
+}
+
+export type Correction = Spent['correct'];
 
 /** The log event of an error that the handler does not get. */
 export type DeliveryWarning = 'job.progress-dropped' | 'job.call-failed';
@@ -35,6 +53,8 @@ export interface JobDeliveryFields {
   readonly maxAttempts: number;
   readonly signal: AbortSignal;
   readonly steps?: JobSteps | undefined;
+  /** How long ago the job was pushed by the clock of a test, if that has moved since. */
+  readonly skippedMs?: number | undefined;
   extend(seconds: number): Promise<void>;
   /** Without it, `complete()` does nothing. */
   complete?(options: CompleteOptions): Promise<void>;
@@ -46,6 +66,9 @@ export interface JobDeliveryFields {
   readonly readResults?: (() => Promise<object>) | undefined;
   /** Pauses a group of the job's queue, or the whole queue if `group` is null. `call` begins an error message. */
   pauseFor?(call: string, group: string | null, seconds: number): Promise<void>;
+  /** Without these two, `spend()` never waits, and `write()` does nothing. */
+  spend?(amount: number): Promise<Correction>;
+  write?(data: unknown): Promise<void>;
   /** Logs an error of the method `call`. */
   warn?(event: DeliveryWarning, call: string, error: unknown): void;
   /** Logs that nothing subscribed to a returned Observable. */
@@ -97,7 +120,11 @@ export class JobDelivery {
 
   /** When the job was pushed, by the producer's clock. */
   get pushedAt(): Date {
-    return (this.#pushedAt ??= this.#fields.job.pushedAt);
+    const { job, skippedMs } = this.#fields;
+    // A test may have moved `Date` too, which must not count twice.
+    return (this.#pushedAt ??= skippedMs
+      ? new Date(Math.min(Number(job.pushedAt), Date.now() - skippedMs))
+      : job.pushedAt);
   }
 
   /** The job's group, or null. */
@@ -213,6 +240,39 @@ export class JobDelivery {
       const { seconds } = parseArgument('pauseQueue()', SECONDS_OPTION, options);
       await this.#fields.pauseFor?.('pauseQueue()', null, seconds);
     });
+  }
+
+  /**
+   * Waits until the budgets of the job's group and of its queue cover `amount`, and takes it from them. The wait counts towards
+   * no timeout. If the worker stops meanwhile, it rejects, and the job is requeued without using an attempt. In a job with
+   * steps, call it inside a step.
+   *
+   * @throws InvalidQueueArgumentException if the queue has no budget, or `amount` is negative, not finite or above a budget
+   * @throws the reason of `signal`, if it aborts
+   */
+  spend(amount: number): Promise<Spent> {
+    return this.#call('spend()', async () => {
+      parseArgument('spend(): the amount', AMOUNT, amount);
+      const correct = await this.#fields.spend?.(amount);
+      return {
+        correct: (actual) =>
+          this.#call('correct()', async () => {
+            parseArgument('correct(): the amount', AMOUNT, actual);
+            await correct?.(actual);
+          }),
+      };
+    });
+  }
+
+  /**
+   * Appends a JSON value of at most 256 KiB to the output of a tracked job, which `queue.job(id).output()` reads. It resolves when
+   * the piece is buffered. All pieces are stored before the outcome of the job. In a job with steps, call it inside a step.
+   *
+   * @throws InvalidQueueArgumentException if the job is not tracked, `data` is invalid, or the output would exceed 16 MiB
+   * @throws the reason of `signal`, if it has aborted
+   */
+  write(data: unknown): Promise<void> {
+    return this.#call('write()', async () => this.#fields.write?.(data));
   }
 
   /**

@@ -1,4 +1,5 @@
 import { admitMembers, Batches, recordMembers } from '../features/batches/index.js';
+import { Budgets } from '../features/budgets/index.js';
 import { Debouncer } from '../features/debounce/index.js';
 import { DemandMeter } from '../features/demand/index.js';
 import { Inbox } from '../features/inbox/index.js';
@@ -6,6 +7,7 @@ import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import { Monitoring } from '../features/monitoring/index.js';
 import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
+import { Outputs } from '../features/output/index.js';
 import { Scheduler } from '../features/schedules/index.js';
 import { phasesOfSteps, Steps } from '../features/steps/index.js';
 import { StoredNames } from '../features/stored-names/index.js';
@@ -32,17 +34,21 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     keys,
     debouncer,
     scheduleRuns: scheduler.runs,
+    outputs,
   }));
   const batches: Batches = new Batches(connection, tracker, () => steps);
   const steps = new Steps(tracker, batches);
   const debouncer = new Debouncer(connection, tracker);
   const keys = new Keys(connection, tracker);
   const scheduler = new Scheduler(connection);
+  const outputs = new Outputs(tracker);
+  const budgets = new Budgets(connection);
   repairRemovals(tracker);
   repairPurges(tracker);
   return inPhases<WorkerFeature>([
-    { limit: new Limits(connection) },
+    { limit: [new Limits(connection, budgets), budgets] },
     { measure: new Monitoring(connection) },
+    { flush: outputs },
     { claim: tracker, confirm: confirmClaims(connection, tracker), observe: warnOfBlockedSlots(connection) },
     phasesOfSteps(steps),
     { admit: admitMembers(connection), report: [batches, recordMembers(connection)] },

@@ -1,5 +1,10 @@
 import { isDeepStrictEqual, types } from 'node:util';
-import { type StoredResult, UnserializableResultException, type WireValue } from '../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  type StoredResult,
+  UnserializableResultException,
+  type WireValue,
+} from '../contract/index.js';
 import { decryptResult, encryptResult, type Keyring, NO_KEYS, RESULT } from '../encryption/index.js';
 import { dateCodec } from '../jobs/arguments/built-in-codecs.js';
 import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
@@ -14,7 +19,7 @@ import {
 } from '../jobs/index.js';
 
 /** The limits in bytes of JSON. Progress is smaller, because every poll of a running job reads it. */
-const MAX_BYTES = { result: 256 * 1_024, progress: 16 * 1_024 } as const;
+const MAX_BYTES = { result: 256 * 1_024, progress: 16 * 1_024, piece: 256 * 1_024 } as const;
 
 /** How many of the last lines of a job's log are kept. */
 export const MAX_LOG_LINES = 200;
@@ -23,6 +28,7 @@ const ADVICE = {
   result:
     'Return plain objects and arrays, which may contain dates, bigints and buffers. Convert a value such as a Decimal to a string.',
   progress: 'Report JSON data or dates.',
+  piece: 'Write a string or other JSON data.',
 } as const;
 
 const JSON_DATA: WireFormat = { tagger: null, repairsText: true };
@@ -54,6 +60,20 @@ export function storedProgress(job: string, value: unknown, redact: Redact): Wir
     return withinLimit(displayed(copy, redact), MAX_BYTES.progress);
   } catch (error) {
     throw notStored('progress', job, error);
+  }
+}
+
+/** Returns a piece of output as JSON. A lone surrogate stays, because the next piece may have the other half. */
+export function storedPiece(value: unknown): string {
+  try {
+    toWireValue(value, new SizeBudget(MAX_BYTES.piece), JSON_DATA);
+    const text = JSON.stringify(value);
+    if (Buffer.byteLength(text) > MAX_BYTES.piece) throw new BudgetExceeded();
+    return text;
+  } catch (error) {
+    throw new InvalidQueueArgumentException(
+      `write(): the piece cannot be stored, because ${problemOf('piece', error)}`,
+    );
   }
 }
 
@@ -170,6 +190,12 @@ export function displayed(value: unknown, redact: Redact): WireValue {
 }
 
 function notStored(what: keyof typeof MAX_BYTES, job: string, error: unknown): Error {
+  return new UnserializableResultException(
+    `The ${what} of job ${job} cannot be stored, because ${problemOf(what, error)}`,
+  );
+}
+
+function problemOf(what: keyof typeof MAX_BYTES, error: unknown): string {
   // A proxy may throw anything.
   let problem = `it cannot be read. ${ADVICE[what]}`;
   if (Error.isError(error) && error instanceof BudgetExceeded)
@@ -179,5 +205,5 @@ function notStored(what: keyof typeof MAX_BYTES, job: string, error: unknown): E
     // The codec's advice on `undefined` is about arrays.
     problem = `${place} is ${error.problem}. ${(error.path !== '' && error.advice) || ADVICE[what]}`;
   }
-  return new UnserializableResultException(`The ${what} of job ${job} cannot be stored, because ${problem}`);
+  return problem;
 }

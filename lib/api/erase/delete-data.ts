@@ -30,13 +30,14 @@ export async function deleteData(connection: QueueConnection, targets: readonly 
 
 async function deleteJob(connection: QueueConnection, target: Target): Promise<boolean> {
   const { id, queue, links } = target;
-  const { records, scheduleRuns } = connection.feature(Tracker);
+  const { records, scheduleRuns, outputs } = connection.feature(Tracker);
   const status = links.isTracked ? await records.find(id) : undefined;
   const failedIn = target.failedIn ?? (status?.value?.state === 'failed' ? { queue } : undefined);
   if (failedIn && !(await deleteFailed(connection, id, failedIn))) return false;
   if (status === undefined) return true;
   if (links.hasSteps || links.parent) await eraseSteps(connection.feature(Steps), id, links.parent);
   if (!(await records.erase(id, queue, status))) return false;
+  await outputs.deleteUnlessKept(id);
   if (links.key) await connection.feature(Keys).forgetLast(queue, links.key, id);
   if (links.schedule) await scheduleRuns.eraseError(links.schedule, id);
   return true;

@@ -7,6 +7,7 @@ import {
   type MemberFailure,
   resultsInJournal,
 } from '../../features/batches/index.js';
+import { jobOfPage, OUTPUT_KIND } from '../../features/output/index.js';
 import { STEPS_PREFIX, STOPPED_PREFIX } from '../../features/steps/index.js';
 import {
   isErased,
@@ -54,6 +55,7 @@ export class RecordScan {
   #isShared = false;
   #historyReadAt = 0;
   readonly #busyBatches = new Set<string>();
+  readonly #jobsWithOutput = new Set<string>();
 
   constructor(selection: Selection, store: BuiltInStateStore, options: BulkOptions) {
     this.#selection = selection;
@@ -106,8 +108,11 @@ export class RecordScan {
     }
   }
 
-  /** A scan leaves out the records that have expired, but they are stored until a worker deletes them. */
+  /** Expired records are stored until a worker deletes them. So is the output of a job without a status, which no filter can match. */
   async removeExpired(): Promise<void> {
+    const { outputs } = this.#selection.connection.feature(Tracker);
+    for (const ids of inParts(this.#jobsWithOutput, { maxCount: HISTORY_PAGE }))
+      await Promise.all(ids.map((id) => outputs.deleteUnlessKept(id)));
     await deleteInBatches(DELETE_LIMIT, (limit) => this.#store.removeExpired(limit));
   }
 
@@ -136,6 +141,7 @@ export class RecordScan {
   #sightingsIn(record: ScannedRecord): Seen[] {
     const { timers, storedName } = this.#selection.connection;
     const { kind, name, group } = record;
+    if (kind === OUTPUT_KIND) this.#jobsWithOutput.add(jobOfPage(name));
     // The names of schedules have no prefix.
     if (kind === timers.kind) return name.startsWith(TIMER_PREFIX) ? this.#inTimer(record) : [];
     const isForeign = isStatus(record)

@@ -115,7 +115,7 @@ async function watchLimits(
         limits.push(
           await connection
             .feature(Limits)
-            .status(queue, CHECKED_GROUPS)
+            .report(queue, CHECKED_GROUPS)
             .catch(() => null),
         );
   }

@@ -13,6 +13,7 @@ import { type BatchNode, findNode } from '../../features/batches/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
 import { Keys } from '../../features/keys/index.js';
 import type { Fleet, WorkerInfo } from '../../features/monitoring/index.js';
+import { hasOutputKept, Outputs, showOutput, type ShownOutput } from '../../features/output/index.js';
 import { Steps } from '../../features/steps/index.js';
 import {
   type JobLog,
@@ -32,7 +33,7 @@ import { locate, type Located, summaryOfLocated } from './locate.js';
 import { isRetrying } from './job-filter.js';
 import { lostErrors, stateNameOf } from './search.js';
 import { isStalled } from './stalled.js';
-import { type WaitReason, waitReasons } from './wait-reasons.js';
+import { budgetReasons, type WaitReason, waitReasons } from './wait-reasons.js';
 
 /** Names a job by its id or by its unique key. */
 export interface JobQuery {
@@ -52,7 +53,7 @@ export interface JobQuery {
  * @publicApi
  */
 export interface ExplainedJob extends JobSummary {
-  /** Why a waiting or stalled job is not running, most important first. */
+  /** Why a job is not running, or waits for a budget, most important first. */
   readonly reasons: readonly WaitReason[];
   readonly isTracked: boolean;
   readonly startedAt: Date | null;
@@ -61,6 +62,7 @@ export interface ExplainedJob extends JobSummary {
   readonly progress: WireValue;
   readonly result: WireValue;
   readonly log: JobLog | null;
+  readonly output: ShownOutput | null;
   readonly startHistory: JobStartHistory | null;
   /** It is set while the job is among the failed jobs, from where it can be retried. */
   readonly failure: Pick<Failure, 'cause' | 'stack'> | null;
@@ -143,6 +145,8 @@ export async function explain(
     : runOf(id, live ?? null, job.attempts);
   if (fleet && (await isStalled(connection, job, fleet)))
     reasons.push({ code: 'stalled', message: 'Its worker has stopped reporting.' });
+  if (job.state === 'running')
+    reasons.push(...(await budgetReasons(connection, job, body?.group ?? job.group)));
   if (job.state === 'running' && live && !isConfirmed) notes.push(doubtOf(located));
   if (isRetrying(job) && !job.isTracked) notes.push(...(await lostErrors(connection, job.queue, job.name)));
   return { job: { ...job, ...run, group: job.group, batchId, reasons }, notes };
@@ -231,6 +235,9 @@ async function recorded(
     error: run.error && { ...run.error, message: redact(run.error.message) },
   });
   const history = details && details.startHistory;
+  const args = body?.args ?? record?.args;
+  const known = { args, secrets: summarizer.secretsOf(record?.name ?? '', args) };
+  const hasOutput = status && details && hasOutputKept(status);
   return {
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
@@ -241,6 +248,9 @@ async function recorded(
       ...details.log,
       lines: details.log.lines.map((line) => ({ ...line, text: redact(line.text) })),
     },
+    output: hasOutput
+      ? await showOutput(connection.feature(Outputs).pages, connection.keyring, id, known)
+      : null,
     startHistory: history && { ...history, starts: history.starts.map(redactError) },
     failure: failure && { cause: failure.cause, stack: failure.stack && redact(failure.stack) },
     timeline: timeline && {

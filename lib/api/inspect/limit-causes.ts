@@ -24,7 +24,7 @@ export const LIMIT_NAMES: Readonly<Record<LimitReason, string>> = {
 /** A limit that is reached. */
 export interface ReachedLimit {
   /** Null if the groups have different reasons. */
-  readonly reason: LimitReason | null;
+  readonly reason: LimitReason | 'budget' | null;
   /** It is empty for a limit of the whole queue. */
   readonly groups: readonly string[];
 }
@@ -54,17 +54,22 @@ export function pauseKey({ group, until }: Pause, labelOf: LimitFacts['labelOf']
 
 /** Returns the limit that holds back most ready jobs of a queue, if one does. Of many groups, only the largest are checked. */
 export function limitHolding(
-  { heldBy, groups, largestGroups }: LimitStatus,
+  { heldBy, groups, largestGroups, budgetWaits = [] }: LimitStatus,
   ready: number,
 ): ReachedLimit | null {
+  // Jobs that wait for a budget hold their slots, so more slots would not help.
+  const waitsForBudget = (group: string | null) => budgetWaits.some((wait) => wait.group === group);
+  if (heldBy !== 'paused' && waitsForBudget(null)) return { reason: 'budget', groups: [] };
   if (heldBy !== null) return { reason: heldBy, groups: [] };
   const held = largestGroups.filter((group) => group.heldBy !== null && group.waiting > 0);
   const [first] = held;
   const areAllHeld = groups > CHECKED_GROUPS && held.length === largestGroups.length;
   const areMostJobsHeld = held.reduce((sum, { waiting }) => sum + waiting, 0) >= ready * HELD_SHARE;
   if (first === undefined || !(areAllHeld || areMostJobsHeld)) return null;
-  const isShared = held.every((group) => group.heldBy === first.heldBy);
-  return { reason: isShared ? first.heldBy : null, groups: held.map(({ group }) => group) };
+  const reasonOf = (each: typeof first) =>
+    each.heldBy === 'concurrency' && waitsForBudget(each.group) ? 'budget' : each.heldBy;
+  const isShared = held.every((group) => reasonOf(group) === reasonOf(first));
+  return { reason: isShared ? reasonOf(first) : null, groups: held.map(({ group }) => group) };
 }
 
 /** `reached` is null if the queue has limits, but none was reached at the moments when they were read. */
@@ -84,6 +89,13 @@ export function limitCause(reached: ReachedLimit | null, facts: LimitFacts): Lim
       : pauseCause(group, facts);
   const owner = group !== null && groups.length === 1 ? `the group "${facts.labelOf(group)}"` : 'each group';
   if (reason === 'order') return { text: `the ${LIMIT_NAMES.order} of ${owner}`, action: 'show-limits' };
+  if (reason === 'budget') {
+    const { budget } = (group === null ? facts.limits : facts.limits?.perGroup) ?? {};
+    return {
+      text: `${group === null ? 'its budget' : `the budget of ${owner}`} (${formatLimit(budget)})`,
+      action: 'show-limits',
+    };
+  }
   const kind = { name: reason, isPerGroup: group !== null };
   const limit = kind.isPerGroup ? `the ${LIMIT_NAMES[reason]} of ${owner}` : `its ${LIMIT_NAMES[reason]}`;
   if (!override || !limitIn(override.limits, kind))

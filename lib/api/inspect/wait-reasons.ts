@@ -1,6 +1,7 @@
 import {
   type BrowsingBackend,
   canBrowse,
+  hasBudget,
   hasGroups,
   isPausedByOperator,
   marksOf,
@@ -9,12 +10,19 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import type { BatchNode } from '../../features/batches/index.js';
+import { Budgets } from '../../features/budgets/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
-import { limitPauseIn, Limits, pauseAge, queuePauseIn } from '../../features/limits/index.js';
+import {
+  describeBudgetWait,
+  limitPauseIn,
+  Limits,
+  pauseAge,
+  queuePauseIn,
+} from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { describeWait, Steps } from '../../features/steps/index.js';
 import { formatCount, formatJobs, formatWhen } from '../../internal/format.js';
-import { jobIn, type QueueConnection } from '../../queue/index.js';
+import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import { slotsFor, workersOf } from './fleet.js';
 import type { JobSummary } from './job-summary.js';
 import { limitCause } from './limit-causes.js';
@@ -156,6 +164,7 @@ async function limitReasons(
     reasons.push(...reason('group-paused', `Its group "${job.group}" has been paused ${age}.`));
   }
   if (!isReady) return reasons;
+  if (hasBudget(status.limits)) reasons.push(...(await budgetReasons(connection, job, name)));
   if (status.heldBy) {
     const { text } = limitCause({ reason: status.heldBy, groups: [] }, facts);
     reasons.push(...reason('limit', `The queue is held back by ${text}.`));
@@ -166,6 +175,26 @@ async function limitReasons(
     reasons.push(...reason('group-limit', message));
   }
   return reasons;
+}
+
+/** A running job may wait for a budget itself, and a ready one for the slots of such jobs. `group` is not redacted. */
+export async function budgetReasons(
+  connection: QueueConnection,
+  job: JobSummary,
+  group: string | null,
+): Promise<WaitReason[]> {
+  if (!connection.hasStateStore) return [];
+  const { store } = connection.feature(Budgets);
+  const reads = [...new Set([group, null])].map((each) => store.waitOf(job.queue, each).catch(ignoreOutage));
+  return (await Promise.all(reads)).flatMap((wait) => {
+    if (!wait || (job.state === 'running' && !wait.jobIds.includes(job.id))) return [];
+    const text = describeBudgetWait(wait, () => String(job.group));
+    const place = wait.jobIds.indexOf(job.id) + 1;
+    return reason(
+      'budget',
+      place === 0 ? `${text}.` : `${text}. It is number ${formatCount(place)} among them.`,
+    );
+  });
 }
 
 function workerReasons({ job: { queue, name }, workers }: Facts, isReady: boolean): WaitReason[] {

@@ -13,6 +13,7 @@ import {
   stateNameOf,
 } from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
+import { type ShownOutput, textOfOutput } from '../../features/output/index.js';
 import type { JobStartHistory, TrackedJob } from '../../features/tracking/index.js';
 import { must } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
@@ -116,7 +117,7 @@ export const jobShowCommand = command({
   name: 'job show',
   summary: 'Shows jobs by id or unique key, and says why they wait.',
   details: [
-    'A tracked job also has its progress, result, starts and log. A key finds the job that has it, or else the',
+    'A tracked job also has its progress, result, starts, log and output. A key finds the job that has it, or else the',
     'last tracked job that had it. The CLI cannot tell which arguments are sensitive, so it shows none by default.',
   ],
   options: { ...options, showArgs: SHOW_ARGS, scanAll: SCAN_ALL },
@@ -152,6 +153,7 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     startHistory,
     lastRun,
     log,
+    output,
     failure,
     chain,
     isTracked: _isTracked,
@@ -180,10 +182,16 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     log:
       (log?.dropped ? `(${formatCount(log.dropped)} earlier lines were dropped)\n` : '') +
       formatTable(lines ?? []),
+    output: output && describeOutput(output),
   };
   return formatFields(
     Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null && value !== '')),
   );
+}
+
+function describeOutput({ parts, note }: ShownOutput): string {
+  const texts = parts.map((part) => `${part.step === null ? '' : `(${part.step})\n`}${textOfOutput(part)}`);
+  return [...texts, ...(note === null ? [] : [`(${note})`])].join('\n');
 }
 
 function describeStarts(history: JobStartHistory): string {

@@ -56,6 +56,11 @@ const KINDS = {
     end: 'their jobs have left the queue',
     beforeTime: 'The last expires by',
   },
+  output: {
+    label: 'pages of output',
+    end: 'the statuses of their jobs are gone',
+    sooner: (cli) => `delete those statuses with ${cli('history clear --queue=<queue>')}`,
+  },
   parked: {
     label: 'parked jobs',
     end: 'they have ended',

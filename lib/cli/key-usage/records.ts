@@ -28,6 +28,8 @@ export async function dataInRecord(connection: QueueConnection, record: ScannedR
       return { kind: 'steps', time: expiresAt, mayBeForeign: true };
     case 'steps-child':
       return { kind: 'child', time: expiresAt, mayBeForeign: true };
+    case 'output':
+      return { kind: 'output', mayBeForeign: true };
     case 'batch-part':
       return dataInBatch(connection, name, expiresAt);
     default:

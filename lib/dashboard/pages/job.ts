@@ -7,6 +7,7 @@ import {
   stateNameOf,
   whyNoArgs,
 } from '../../api/index.js';
+import { type ShownOutput, textOfOutput } from '../../features/output/index.js';
 import type { JobStart, StartOutcome } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
 import { truncate } from '../../queue/truncate.js';
@@ -106,7 +107,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
     ],
     body: [
       (state === 'waiting' || reasons.length + unknowns.length > 0) &&
-        card(state === 'running' ? 'Its worker' : 'Why it waits', [
+        card(state === 'running' && reasons[0]?.code !== 'budget' ? 'Its worker' : 'Why it waits', [
           markup`<ul class="list">${reasons.map(({ message }) => markup`<li>${message}</li>`)}</ul>`,
           notes(unknowns),
           reschedule,
@@ -115,6 +116,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
         card(state === 'failed' ? 'Error' : 'Last error', [pre(`${error.name}: ${error.message}`), stack]),
       owedCard(visit, job),
       stepsCard(visit, job),
+      job.output && outputCard(job.output),
       card('Details', [details(site, job), rerun.note]),
       markup`<div class="columns" data-key="values">${values}</div>`,
       runCards(site, job),
@@ -207,6 +209,16 @@ function runCards(site: Site, job: ExplainedJob): Content {
       empty('Add `track: true` to this job to keep its starts, log, progress and result.'),
     );
   return markup`<div class="columns" data-key="runs">${card('Starts', startList(site, job))}${card('Log', log(job))}</div>`;
+}
+
+function outputCard({ parts, note }: ShownOutput): Content {
+  const shown = parts.map((part) => {
+    const labels = [part.step && `Step ${part.step}`, part.attempt > 1 && `Attempt ${part.attempt}`].filter(
+      Boolean,
+    );
+    return [labels.length > 0 && notes([labels.join(' · ')]), pre(textOfOutput(part))];
+  });
+  return card('Output', [shown, note && notes([note])]);
 }
 
 function chainCard(site: Site, chain: ExplainedJob['chain']): Content {

@@ -11,7 +11,14 @@ import {
   type LimitStatus,
   type RateLimit,
 } from '../../contract/index.js';
-import { limitPauseIn, Limits, overrideAge, pauseAge, queuePauseIn } from '../../features/limits/index.js';
+import {
+  describeBudgetWait,
+  limitPauseIn,
+  Limits,
+  overrideAge,
+  pauseAge,
+  queuePauseIn,
+} from '../../features/limits/index.js';
 import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { formatAge, formatCount } from '../../internal/format.js';
 import { button } from '../actions.js';
@@ -165,8 +172,14 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
   ]);
   const interventions = await interventionsOf(visit, queue);
   const pause = limitPauseIn(interventions, null);
+  const { budget, perGroup } = status.limits ?? {};
+  const budgets = {
+    Budget: budget && formatLimit(budget),
+    'Budget per group': perGroup?.budget && formatLimit(perGroup.budget),
+  };
   return [
-    facts(Object.fromEntries(values)),
+    facts({ ...Object.fromEntries(values), ...budgets }),
+    await budgetNotes(visit, queue, status),
     pause
       ? notes([`The queue has been paused ${pauseAge(pause)}.`])
       : status.heldBy && notes([`The queue has reached its ${LIMIT_NAMES[status.heldBy]}.`]),
@@ -174,6 +187,21 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
       markup`<div class="note actions">An override applies, ${overrideAge(interventions.override)}. ${button(visit, site, 'reset-limits', { queue })}</div>`,
     form && markup`<details data-key="edit"><summary>Change the limits</summary>${form}${help}</details>`,
   ];
+}
+
+async function budgetNotes(visit: Visit, queue: string, { budgetWaits = [] }: LimitStatus): Promise<Content> {
+  if (budgetWaits.length === 0) return null;
+  const labelOf = await labelsOf(
+    visit,
+    queue,
+    budgetWaits.flatMap(({ group }) => group ?? []),
+  );
+  return notes(budgetWaits.map((wait) => `${describeBudgetWait(wait, labelOf)}.`));
+}
+
+function labelsOf(visit: Visit, queue: string, names: readonly string[]): Promise<(group: string) => string> {
+  const { site } = visit;
+  return visit.read(site, ['labels', queue, names.toSorted()], () => groupLabels(site.connection, queue));
 }
 
 async function groups(visit: Visit, queue: string, status: LimitStatus): Promise<ResolvedContent> {
@@ -194,8 +222,10 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
     isPausedByOperator(row, status)
       ? badge('paused')
       : row.waiting > 0 && row.heldBy && badge('held', LIMIT_NAMES[row.heldBy]);
-  const labelOf = await visit.read(site, ['labels', queue, rows.map(({ group }) => group).sort()], () =>
-    groupLabels(site.connection, queue),
+  const labelOf = await labelsOf(
+    visit,
+    queue,
+    rows.map(({ group }) => group),
   );
   const nameOf = (group: string): Content =>
     labelOf(group) === group ? queueLink(site, queue, group, { group, state: 'ready' }) : labelOf(group);

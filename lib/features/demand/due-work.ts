@@ -6,6 +6,7 @@ import { countInbox } from '../inbox/index.js';
 import { KEY_PREFIX, queueAndHashOf } from '../keys/key-record.js';
 import { entryOf, outboxOf } from '../outbox/index.js';
 import type { DueSchedules } from '../schedules/index.js';
+import { OUTPUT_PREFIX } from '../output/index.js';
 import { Steps, STOPPED_PREFIX } from '../steps/index.js';
 
 /** How many due timers and outbox rows are read. One worker moves all of them to their queues, where they count in full. */
@@ -42,8 +43,9 @@ export async function dueTimers(connection: QueueConnection, schedules: DueSched
   return work;
 }
 
-/** The check of a stopped job can wait until a worker runs anyway, unless it must start a retry of the undos. */
+/** The check of an output or of a stopped job can wait until a worker runs anyway, unless it must start a retry of the undos. */
 function isHousekeeping(connection: QueueConnection, timer: string, view: StateView): boolean {
+  if (timer.startsWith(OUTPUT_PREFIX)) return true;
   return (
     timer.startsWith(STOPPED_PREFIX) &&
     !connection.feature(Steps).stopped.records.viewOf(view).value?.isRetrying

@@ -17,7 +17,7 @@ import {
   LONGEST_STEPS_SECONDS,
   type StepContext,
 } from '../../jobs/index.js';
-import { awaitsKey, PROGRESS_AT, RETRIED_STEPS, storedResult } from '../../queue/index.js';
+import { awaitsKey, PROGRESS_AT, RETRIED_STEPS, type RunningStep, storedResult } from '../../queue/index.js';
 import { checkedDelay, delayAfter, readable } from '../../worker/delivery/verdict.js';
 import { dataFieldsOf } from './data-fields.js';
 import { PURPOSES } from './encrypted-steps.js';
@@ -54,11 +54,20 @@ export interface Work {
 }
 
 /** It is disabled while no step runs, because it slows down every promise of the process. */
-const inStep = new AsyncLocalStorage<Session>();
+const inStep = new AsyncLocalStorage<{ readonly session: Session; readonly step: RunningStep }>();
 let running = 0;
 
 export function isInStep(session: Session): boolean {
-  return inStep.getStore() === session;
+  return inStep.getStore()?.session === session;
+}
+
+/** See `HeldDelivery.runningStep`. */
+export function runningStep(session: Session, call: string): RunningStep {
+  const current = inStep.getStore();
+  if (current?.session === session) return current.step;
+  throw new InvalidStepException(
+    `${call} works only inside a step in a job with steps, because each replay would repeat it. Move it into steps.run().`,
+  );
 }
 
 /** Makes the remaining attempts of a step, and stores the outcome of each. */
@@ -134,12 +143,19 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
   const hide = claim.showStep({ ...shownOf(step), state: 'running' });
   let stop: unknown;
   const context = contextOf(session, runner, work, attempts, (error) => (stop = error));
+  const name = work.type === 'undo' ? `undo ${work.name}` : work.name;
+  const current: RunningStep = { name, isSensitive: work.sensitive === true, hasEnded: false };
   PROGRESS_AT.set(delivery, Date.now());
   running += 1;
   try {
-    const value = await inStep.run(session, () =>
-      telemetry.within(span, job, () => perform(session, work, context)),
-    );
+    const value = await inStep
+      .run({ session, step: current }, () =>
+        telemetry.within(span, job, () => perform(session, work, context)),
+      )
+      .finally(() => {
+        current.hasEnded = true;
+        return current.beforeEnd?.();
+      });
     if (stop !== undefined) throw stop;
     const result = storedValue(session, work, value);
     // A replay does not read the results of other jobs again. It finds their secrets by comparing the two copies.
@@ -157,7 +173,8 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
     if (stop !== undefined || error instanceof InvalidStepException || awaitsKey(delivery, error))
       throw stop ?? error;
     // The worker asked the step to end, so the error says nothing about the step.
-    if (delivery.signal.aborted) throw new Interruption('The job was asked to stop.');
+    if (delivery.signal.aborted || delivery.interruption)
+      throw new Interruption('The job was asked to stop.');
     const asking =
       error instanceof DeferJobException ? undefined : session.parts.worker.stopSignal?.hasCaused(error);
     if (asking && (await asking)) throw new Interruption('A stop signal has ended a program of the step.');

@@ -27,6 +27,7 @@ import {
   SHORT_RETRY_MS,
 } from '../tracking/index.js';
 import { admit, CONVERTED } from './admission.js';
+import { runningStep } from './attempts.js';
 import { keepErrorForParent } from './child-errors.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
@@ -238,6 +239,7 @@ function attachSteps(session: Session, state: StepsDelivery): void {
   const steps = new HandlerSteps(session);
   if (!session.isUndoing) steps.runner.onLate = (gapMs) => void lingerLonger(session, state, gapMs);
   delivery.steps = steps;
+  delivery.runningStep = (call) => runningStep(session, call);
   delivery.aroundHandler = async (handler) => {
     const ending = (state.ending = await steps.drive(handler));
     if ('error' in ending && !(ending.error instanceof Interruption)) throw ending.error;

@@ -241,7 +241,10 @@ export class Steps implements Feature, StepHooks {
     if (await this.stopped.isNeeded(parent, undefined)) return;
     // The failed descendants leave the failed jobs too.
     const descendants = await this.children.treesOf((await this.parking.readJournal(id)).dependents);
-    await mapChildren(descendants, (each) => this.tracker.records.deleteData(each.id));
+    await mapChildren(descendants, async (each) => {
+      await this.tracker.records.deleteData(each.id);
+      await this.tracker.outputs.deleteUnlessKept(each.id);
+    });
     await this.stopped.forget(id);
   }
 

@@ -142,7 +142,7 @@ function isFailureOf(
 }
 
 async function deleteData(
-  { records, batches, scheduleRuns }: Tracker,
+  { records, batches, scheduleRuns, outputs }: Tracker,
   job: QueuedJob,
   phase: Phase,
 ): Promise<void> {
@@ -153,5 +153,7 @@ async function deleteData(
     body.track && records.deleteData(id, isDeleted),
     deleteNotes(records, job, phase === 'listed'),
   ]);
+  // A retry that wins would continue the output, so that goes last. Its status already hides it.
+  if (body.track && phase === 'deleted') await outputs.deleteUnlessKept(id);
   if (body.schedule) await scheduleRuns.eraseError(body.schedule.name, id);
 }

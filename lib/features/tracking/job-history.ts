@@ -15,6 +15,7 @@ import {
   statusOf,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
+import type { OutputHooks } from './neighbours.js';
 import { removeExpiredOutcomes } from './outcome-expiry.js';
 
 /** The options of `history.list()`. */
@@ -55,10 +56,12 @@ const CLEAR_OPTIONS = deletionOptions({ queue: NAME, state: v.optional(oneOf(...
  */
 export class JobHistory {
   readonly #records: JobRecords;
+  readonly #outputs: OutputHooks;
 
   /** @internal */
-  constructor(records: JobRecords) {
+  constructor({ records, outputs }: { readonly records: JobRecords; readonly outputs: OutputHooks }) {
     this.#records = records;
+    this.#outputs = outputs;
   }
 
   /** Returns a page, newest first. `cursor` is null on the last page, and an earlier page may be short. */
@@ -82,7 +85,7 @@ export class JobHistory {
     return this.#records.counts(FINISHED_STATES, (state) => this.#records.groupOf(queue, state));
   }
 
-  /** Deletes the statuses and results of finished jobs, and returns how many. The failed jobs themselves are kept. */
+  /** Deletes the statuses, results and output of finished jobs, and returns how many. The failed jobs themselves are kept. */
   async clear(options: HistoryClearOptions): Promise<number> {
     const { queue, state, olderThanSeconds } = parseArgument('history.clear()', CLEAR_OPTIONS, options);
     const before = olderThanSeconds === undefined ? null : timeAgo(olderThanSeconds).getTime();
@@ -96,7 +99,9 @@ export class JobHistory {
         // A job that was retried since the read has another version, and keeps its status.
         const outcome = await client.write({ kind, name, ifVersion: view.record.version, put: null });
         assertWritten([outcome]);
-        if (outcome.status === 'applied') deleted += 1;
+        if (outcome.status !== 'applied') return;
+        deleted += 1;
+        await this.#outputs.deleteUnlessKept(name);
       });
     }
     return deleted;

@@ -48,7 +48,20 @@ export class Outages {
     return retrying(retryMs, request, this.#worker.stopped, (error) => this.log(delivery, error));
   }
 
-  async requeue(error: unknown, seconds = OUTAGE_DELAY_SECONDS): Promise<Verdict> {
+  /** For a request that the handler waits for. An outage that lasts must not cost the job an attempt. */
+  async retryOrInterrupt<T>(delivery: HeldDelivery, request: () => Promise<T>): Promise<T> {
+    try {
+      const log = (error: unknown) => error instanceof QueueServerException && this.log(delivery, error);
+      return await retrying(LONG_RETRY_MS, request, this.#worker.stopped, log);
+    } catch (error) {
+      throw error instanceof QueueServerException ? delivery.interrupt(await this.requeue(error)) : error;
+    }
+  }
+
+  async requeue(
+    error: unknown,
+    seconds = OUTAGE_DELAY_SECONDS,
+  ): Promise<Extract<Verdict, { action: 'requeue' }>> {
     const delaySeconds = Math.min(seconds, this.#connection.backend.capabilities.maxReleaseDelaySeconds);
     // A backend without delays would redeliver the job in a busy loop.
     if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);

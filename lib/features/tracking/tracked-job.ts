@@ -5,6 +5,7 @@ import {
   type StepTimeline,
   UnknownJobException,
   UnserializableResultException,
+  type WireValue,
 } from '../../contract/index.js';
 import { runningJob } from '../../jobs/index.js';
 import { exactResultOf } from '../../queue/index.js';
@@ -22,6 +23,7 @@ import {
   withLastError,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
+import type { OutputOptions, OutputPiece } from './neighbours.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
 import type { Tracker } from './tracker.js';
 
@@ -103,6 +105,21 @@ export class TrackedJob<Result = unknown> {
     }
   }
 
+  /**
+   * Yields what the job has passed to `delivery.write()`, exactly and in order, and waits for more. It ends when the job has ended
+   * and everything was read, or when the signal aborts. Call `result()` to learn how the job has ended. The type argument is not checked.
+   *
+   * @throws UnknownJobException, also if the job is deleted meanwhile
+   * @throws InvalidQueueArgumentException if `after` is not a position of this job's output
+   * @throws MissingEncryptionKeyException or DecryptionFailedException
+   */
+  async *output<Data = WireValue>(
+    options: OutputOptions = {},
+  ): AsyncGenerator<OutputPiece<Data>, void, undefined> {
+    this.#assertCommitted('output()');
+    yield* this.#tracker.outputs.read<Data>(this.id, options, this.#filter);
+  }
+
   /** Returns the durable steps of the job and what it waits for, or null if the job is unknown or has no steps. */
   steps(): Promise<StepTimeline | null> {
     return this.#tracker.steps.timeline(this.id, this.#filter);
@@ -151,7 +168,7 @@ export class TrackedJob<Result = unknown> {
   }
 }
 
-function known<Status>(status: Status | null): Status {
+export function known<Status>(status: Status | null): Status {
   if (status !== null) return status;
   throw new UnknownJobException(
     'No tracked job has this id. Check that the job was pushed with `track` on this connection, that its ' +

@@ -4,11 +4,11 @@ import { PrefixTree } from '../../internal/prefix-tree.js';
 import { percentDecoded, type Span } from './encodings.js';
 
 /** Hiding shorter values would hide ordinary counts and flags. */
-const MIN_LENGTH = 3;
+export const MIN_LENGTH = 3;
 /** A secret of that least length is hidden only as a whole value, because it is also a part of ordinary words and numbers. */
 const SHORT_VALUE = /^.{3}$|(?<=[='"]|":|: )\w{3}\b/g;
 /** A text that has this much of a secret's start quotes it, even if the rest was cut off. */
-const QUOTED_LENGTH = 128;
+export const QUOTED_LENGTH = 128;
 
 /** Spelling out a larger secret takes long, so that waits for a text that quotes its start. */
 const LARGE_LENGTH = 64 * 1_024;

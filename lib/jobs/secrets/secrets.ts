@@ -1,10 +1,11 @@
 import type { WireObject } from '../../contract/index.js';
 import type { ArgumentPlan } from '../arguments/argument-plan.js';
+import { REDACTED } from '../arguments/schema-output.js';
 import { forEachSecret, forEachText, textsIn } from './argument-secrets.js';
 import { findInAnyEncoding } from './encodings.js';
 import { hiddenParts } from './hidden-parts.js';
 import { Redactor } from './redactor.js';
-import { type Secret, SecretIndex } from './secret-index.js';
+import { MIN_LENGTH, QUOTED_LENGTH, type Secret, SecretIndex, spellingsOf } from './secret-index.js';
 import { forEachNamedString } from './usual-names.js';
 
 /** Puts `[redacted]` in place of each secret. */
@@ -38,6 +39,7 @@ export class Secrets {
   #marked: SecretIndex | undefined;
   #named: SecretIndex | undefined;
   #received: Set<string> | undefined;
+  #hasAdded = false;
   #stored: Redactor | undefined;
   #shown: Redactor | undefined;
 
@@ -82,8 +84,35 @@ export class Secrets {
     return this.#received !== undefined;
   }
 
+  /** Whether it has secrets that the arguments of one job do not tell. */
+  get hasMoreThanArguments(): boolean {
+    return (
+      this.#hasAdded || this.hasReceived || (this.#jobs.length > 1 && (!this.isEmpty || this.hasUsualNames))
+    );
+  }
+
+  /** For a text that may end in the middle of a secret of the arguments. A longer part is redacted anywhere. */
+  withoutCutSecret(text: string): string {
+    let cut = 0;
+    const check = (secret: Secret): void => {
+      for (const spelling of spellingsOf(secret))
+        for (
+          let length = Math.min(spelling.length, QUOTED_LENGTH);
+          length > cut && length >= MIN_LENGTH;
+          length -= 1
+        )
+          if (text.endsWith(spelling.slice(0, length))) cut = length;
+    };
+    for (const { definition, args } of this.#jobs) {
+      forEachSecret(definition?.args ?? null, args, check);
+      forEachNamedString(args, check);
+    }
+    return cut === 0 ? text : text.slice(0, -cut) + REDACTED;
+  }
+
   /** Adds the strings and numbers in a value. */
   add(value: unknown): void {
+    this.#hasAdded = true;
     const index = this.#markedIndex;
     forEachText(value, (text) => index.add(text));
   }

@@ -71,6 +71,8 @@ export class PushRecord {
   readonly pushes: RecordedPush[] = [];
   readonly #definitions = new Map<string, JobDefinition>();
   readonly #backends: MemoryBackend[] = [];
+  /** The time of each job's first push, by its id. */
+  readonly #pushTimes = new Map<string, number>();
   #nowMs = Date.now();
 
   /** Time stands still for recorded queues, so that no delay ends unexpectedly. */
@@ -89,6 +91,7 @@ export class PushRecord {
   add(connection: string, job: NewJob, followUp: boolean): RecordedPush {
     const push = recordedPushOf(connection, job, followUp);
     this.pushes.push(push);
+    this.#pushTimes.getOrInsert(job.id, this.#nowMs);
     return push;
   }
 
@@ -99,6 +102,12 @@ export class PushRecord {
   /** Time never moves back, so a job that was due stays due. */
   advanceTo(timeMs: number): void {
     this.#nowMs = Math.max(this.#nowMs, timeMs);
+  }
+
+  readonly skip = (ms: number): void => this.advanceTo(this.#nowMs + ms);
+
+  msSincePush(id: string): number {
+    return this.#nowMs - (this.#pushTimes.get(id) ?? this.#nowMs);
   }
 
   /** Forgets the pushes, and deletes all waiting and failed jobs, statuses and stored schedules. */

@@ -30,7 +30,7 @@ const LONGEST_JUMP_MS = 24 * 3_600_000;
 
 /**
  * Moves the clock of recorded queues forward, by a number of seconds or to a date. Schedules fire at each due time on the
- * way, delays and debounces end, and old statuses expire. No job runs until you call `drain()`. Returns the ids of the
+ * way, delays and debounces end, old statuses expire, and `delivery.pushedAt` ages. No job runs until you call `drain()`. Returns the ids of the
  * scheduled and debounced jobs.
  *
  * It throws the error of a schedule that cannot create or push its job.

@@ -70,7 +70,15 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
     if (delayed) assertBrowsable(connection);
   }
   application.jobs.scopes.assertHandlers(application.jobs.registry.definitions());
-  const workers = connections.map((connection) => new ObservedWorker(application, connection, maxAttempts));
+  const workers = connections.map(
+    (connection) =>
+      new ObservedWorker(
+        application,
+        connection,
+        connection instanceof RecordedConnection ? connection.record : undefined,
+        maxAttempts,
+      ),
+  );
   const outcomes: JobOutcome[] = [];
   for (;;) {
     for (let next = await runNext(workers); next !== null; next = await runNext(workers)) {

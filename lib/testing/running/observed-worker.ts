@@ -11,6 +11,7 @@ import {
   JobSettlementUnknown,
   JobSucceeded,
 } from '../../events/index.js';
+import { Budgets } from '../../features/budgets/index.js';
 import { Inbox } from '../../features/inbox/index.js';
 import { detailsOf, type JobLog, type JobStatus, Tracker } from '../../features/tracking/index.js';
 import { statusOf } from '../../features/tracking/job-record.js';
@@ -75,6 +76,12 @@ export type JobOutcome =
       readonly cancelled?: true;
     });
 
+/** A clock that only a test moves. */
+export interface TestClock {
+  skip(this: void, ms: number): void;
+  msSincePush(id: string): number;
+}
+
 /** This never elapses, because only queues with ready jobs are polled. */
 const POLL_SECONDS = 1;
 
@@ -85,7 +92,16 @@ export class ObservedWorker {
   readonly #registry: JobRegistry;
   readonly #watch = new OutcomeWatch();
 
-  constructor(application: QueueApplication, connection: QueueConnection, maxAttempts?: number) {
+  constructor(
+    application: QueueApplication,
+    connection: QueueConnection,
+    clock?: TestClock,
+    maxAttempts?: number,
+  ) {
+    connection.feature(Budgets).skipTime = clock?.skip;
+    const ageing: Feature = {
+      beforeRun: (delivery) => void (delivery.skippedMs = clock?.msSincePush(delivery.job.id)),
+    };
     const [{ options }] = planWorkers(application, {
       connection: connection.name,
       queues: ['default'],
@@ -104,7 +120,7 @@ export class ObservedWorker {
         connection,
         scopes: this.#watch.within(dependencies.scopes),
         listeners: [this.#watch.listener, ...dependencies.listeners],
-        features: [this.#watch],
+        features: [this.#watch, ageing],
         logger: new Logger('QueueWorker'),
       },
       options,

@@ -42,8 +42,8 @@ export class Chunk {
   /** `Slots` counts here the members that it holds, and those of them that still need the slot. */
   held = 0;
   unsettled = 0;
+  readonly members: readonly Member[];
   readonly #settings: ChunkSettings;
-  readonly #members: readonly Member[];
   readonly #awaited: Set<Member>;
   readonly #entries = new Map<Member, ChunkEntry>();
   /** The members of the call in flight. */
@@ -55,7 +55,7 @@ export class Chunk {
   #cancelDeadline: (() => void) | undefined;
 
   constructor(members: readonly Member[], settings: ChunkSettings) {
-    this.#members = members;
+    this.members = members;
     this.#awaited = new Set(members);
     this.#settings = settings;
   }
@@ -112,7 +112,7 @@ export class Chunk {
     this.#isOverdue = false;
     const entries: ChunkEntry[] = [];
     // In the order of the queue, whichever job passed its hooks first.
-    for (const member of this.#members) {
+    for (const member of this.members) {
       const entry = this.#entries.get(member);
       if (entry === undefined) continue;
       member.resumeClocks(now);
@@ -152,7 +152,7 @@ export class Chunk {
     return (
       first?.status === 'rejected' &&
       outcomes.every((each) => each.status === 'rejected' && each.reason === first.reason) &&
-      this.#members.some((member) => interrupts(first.reason, member))
+      this.members.some((member) => interrupts(first.reason, member))
     );
   }
 }

@@ -117,6 +117,7 @@ export class TimeLimit {
   readonly #seconds: number;
   readonly #graceSeconds: number;
   #onGraceOver: (() => void) | undefined;
+  #heldAt: number | null = null;
 
   constructor(job: QueuedJob, seconds: number, graceSeconds: number) {
     this.#job = job;
@@ -145,8 +146,19 @@ export class TimeLimit {
     if (this.error === null) this.dueAt = performance.now() + this.#seconds * 1_000;
   }
 
+  get isHeld(): boolean {
+    return this.#heldAt !== null;
+  }
+
+  /** Unlike `pause()`, it continues with the time that was left. It never holds the grace period. */
+  hold(isHeld: boolean): void {
+    const now = performance.now();
+    this.dueAt += now - (this.#heldAt ?? now);
+    this.#heldAt = isHeld && this.error === null ? now : null;
+  }
+
   check(now: number): void {
-    if (now < this.dueAt) return;
+    if (now < this.dueAt || this.isHeld) return;
     if (this.error !== null) {
       this.dueAt = Infinity;
       this.#onGraceOver?.();

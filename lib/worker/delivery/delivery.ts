@@ -8,6 +8,7 @@ import {
 } from '../../contract/index.js';
 import {
   type CompleteOptions,
+  type Correction,
   type DeliveryScope,
   type DeliveryWarning,
   type JobDefinition,
@@ -109,6 +110,9 @@ export class Delivery implements HeldDelivery {
   ack: AckCommit | undefined;
   steps: HeldDelivery['steps'];
   aroundHandler: HeldDelivery['aroundHandler'];
+  runningStep: HeldDelivery['runningStep'];
+  skippedMs: number | undefined;
+  interruption: Extract<Verdict, { action: 'requeue' }> | undefined;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
   /** The place of the delivery in `Slots`, or -1 while it has none. */
@@ -122,6 +126,8 @@ export class Delivery implements HeldDelivery {
   isolated: IsolatedRun | null = null;
   timeLimit: TimeLimit | null = null;
   #pausedAt: number | null = null;
+  /** The open calls of `withoutTimeout()`. */
+  #waits = 0;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   readonly #reservedAt: number;
@@ -297,6 +303,7 @@ export class Delivery implements HeldDelivery {
     this.hasOwnOutcome =
       thrown === null ? !this.#hasSeenLoss : this.#interruptionFor(readable(thrown.error)) === null;
     if (timeout === null && thrown === null) return this.#settle(SUCCEED);
+    if (timeout === null && this.interruption) return this.#settle(this.interruption);
     const verdict = this.verdictOn(timeout ?? readable(thrown?.error));
     if (!(verdict instanceof Promise)) return this.#settle(verdict);
     // The attempt has failed, so a forced stop must not requeue the job. The lease is still renewed.
@@ -337,7 +344,7 @@ export class Delivery implements HeldDelivery {
   }
 
   #settle(verdict: Verdict): Promise<void> | undefined {
-    if (this.#state !== 'reserved' && this.#state !== 'running') return undefined;
+    if (this.hasEnded) return undefined;
     this.#state = 'settling';
     return this.#decideAndSend(verdict);
   }
@@ -417,9 +424,10 @@ export class Delivery implements HeldDelivery {
     return this.#abort.reason;
   }
 
-  /** Whether the error reports that this job was cancelled or has lost its lease. */
+  /** Whether the error reports that this job was cancelled, has lost its lease or was interrupted. */
   isInterruptedBy(error: Error): boolean {
-    return this.timeout === null && (error === this.abortReason || error === this.#completion?.refusal);
+    const reasons = [this.abortReason, this.#completion?.refusal, this.interruption?.error];
+    return this.timeout === null && reasons.includes(error);
   }
 
   get isStarting(): boolean {
@@ -434,6 +442,10 @@ export class Delivery implements HeldDelivery {
 
   get isEnding(): boolean {
     return this.#state === 'settling' || this.#state === 'settled';
+  }
+
+  get hasEnded(): boolean {
+    return this.#state !== 'reserved' && this.#state !== 'running';
   }
 
   get isForcedToStop(): boolean {
@@ -456,7 +468,7 @@ export class Delivery implements HeldDelivery {
 
   /** When `check()` next has something to do. */
   get dueAt(): number {
-    const limitAt = this.#pausedAt === null ? this.timeLimit?.dueAt : undefined;
+    const limitAt = this.#pausedAt === null && !this.timeLimit?.isHeld ? this.timeLimit?.dueAt : undefined;
     return Math.min(this.lease?.dueAt ?? Infinity, limitAt ?? Infinity);
   }
 
@@ -497,6 +509,30 @@ export class Delivery implements HeldDelivery {
     if (this.#state !== 'running' || this.timeLimit?.error !== null) return;
     this.timeLimit.dueAt += ms;
     this.reschedule();
+  }
+
+  /** The jobs of a chunk share their handler's call, so each of them waits. */
+  async withoutTimeout(wait: () => Promise<void>): Promise<void> {
+    const waiting = (this.chunk?.members ?? [this]) as readonly Delivery[];
+    for (const each of waiting) each.#countWaits(1);
+    try {
+      await wait();
+    } finally {
+      for (const each of waiting) each.#countWaits(-1);
+    }
+    await Promise.all(waiting.map(async ({ lease }) => lease?.restore()));
+  }
+
+  #countWaits(change: 1 | -1): void {
+    this.#waits += change;
+    const isWaiting = this.#waits > 0;
+    this.timeLimit?.hold(isWaiting);
+    this.lease?.keep(isWaiting);
+    this.reschedule();
+  }
+
+  interrupt(verdict: Extract<Verdict, { action: 'requeue' }>): unknown {
+    return (this.interruption ??= verdict).error;
   }
 
   endWithAck(): void {
@@ -549,6 +585,14 @@ export class Delivery implements HeldDelivery {
 
   async pauseFor(call: string, group: string | null, seconds: number): Promise<void> {
     return this.#feature('pauseFor')?.pauseFor?.(call, this.job.queue, group, seconds);
+  }
+
+  async spend(amount: number): Promise<Correction> {
+    return (await this.#feature('spend')?.spend?.(this, amount)) as Correction;
+  }
+
+  async write(data: unknown): Promise<void> {
+    return this.#feature('write')?.write?.(this, data);
   }
 
   onProgress(value: unknown): Promise<void> | undefined {

@@ -6,7 +6,7 @@ import { endsWithin, setDeadline } from '../../internal/deadline.js';
 import { killProcessTrees } from '../../internal/process-tree.js';
 import { relayLines } from '../../internal/relay-lines.js';
 import { isStopSignal } from '../../internal/signals.js';
-import type { Secrets } from '../../jobs/index.js';
+import type { Correction, Secrets } from '../../jobs/index.js';
 import { errorText } from '../../queue/index.js';
 import {
   Channel,
@@ -49,6 +49,8 @@ export interface RunListener {
     onLog(line: string, dropped: number): void;
     extend(seconds: number): Promise<void>;
     pauseFor(call: string, group: string | null, seconds: number): Promise<void>;
+    spend(amount: number): Promise<Correction>;
+    write(data: unknown): Promise<void>;
     readResults(): Promise<object>;
   };
 }
@@ -77,7 +79,11 @@ export class Child {
   #process: ChildProcess | null = null;
   #channel: Channel<ChildMethods, ParentMethods> | null = null;
   #runs = 0;
-  #current: { readonly listener: RunListener; end(exit: Exit): void } | null = null;
+  #current: {
+    readonly listener: RunListener;
+    readonly corrections: Correction[];
+    end(exit: Exit): void;
+  } | null = null;
   #exit: Exit | null = null;
   #stderr = '';
   readonly #boot = Promise.withResolvers<Boot>();
@@ -115,7 +121,7 @@ export class Child {
     if (this.#exit !== null) return this.#exit;
     try {
       return await new Promise((resolve, reject) => {
-        this.#current = { listener, end: resolve };
+        this.#current = { listener, corrections: [], end: resolve };
         this.#channel?.call('run', run, request).then(resolve, reject);
       });
     } finally {
@@ -198,6 +204,12 @@ export class Child {
       },
       extend: (run, seconds) => get(run).extend(seconds),
       pauseFor: (run, ...args) => get(run).pauseFor(...args),
+      spend: async (run, amount) => {
+        const corrections = this.#current?.corrections ?? [];
+        return corrections.push(await get(run).spend(amount)) - 1;
+      },
+      correct: async (run, spent, actual) => get(run) && this.#current?.corrections[spent]?.(actual),
+      write: (run, json) => get(run).write(JSON.parse(json)),
       results: async (run) => {
         const delivery = get(run);
         return { results: flowResultsOf(await delivery.readResults()), secrets: delivery.secrets.received };

@@ -12,7 +12,7 @@ import {
   rebuildJob,
   Secrets,
 } from '../../jobs/index.js';
-import { cleanText, storedProgress, storedResult, TelemetryGuard } from '../../queue/index.js';
+import { cleanText, storedPiece, storedProgress, storedResult, TelemetryGuard } from '../../queue/index.js';
 import { throughMiddleware } from '../delivery/middleware.js';
 import { readable } from '../delivery/verdict.js';
 import type { WorkerDependencies } from '../options.js';
@@ -185,6 +185,11 @@ export class ChildRunner {
         return resultsOf(results);
       },
       pauseFor: (...args) => parent.call('pauseFor', id, ...args),
+      spend: async (amount) => {
+        const spent = await parent.call('spend', id, amount);
+        return (actual) => parent.call('correct', id, spent, actual);
+      },
+      write: (data) => parent.call('write', id, storedPiece(data)),
       warn: (event, call, error) => log.job('warn', event, job, null, { call, ...fieldsOf(error, run) }),
       warnOfObservable: (warning) => log.observableIgnored(warning),
     });

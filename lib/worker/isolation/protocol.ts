@@ -83,6 +83,10 @@ export interface ParentMethods {
   report(run: number, report: Report): Promise<void>;
   extend(run: number, seconds: number): Promise<void>;
   pauseFor(run: number, call: string, group: string | null, seconds: number): Promise<void>;
+  /** Returns the number with which the child corrects the amount. */
+  spend(run: number, amount: number): Promise<number>;
+  correct(run: number, spent: number, actual: number): Promise<void>;
+  write(run: number, json: string): Promise<void>;
   results(run: number): Promise<{ readonly results: FlowResult[]; readonly secrets: readonly string[] }>;
   /** The job has received these secrets of other jobs. */
   secrets(run: number, received: readonly string[]): void;
