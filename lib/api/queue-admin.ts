@@ -245,7 +245,7 @@ export class QueueAdmin {
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
   get history(): JobHistory {
     this.#connection.state('history');
-    return new JobHistory(this.#tracker);
+    return new JobHistory(this.#tracker.records, this.#tracker.outputs);
   }
 
   /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */

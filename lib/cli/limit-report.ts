@@ -8,13 +8,8 @@ import {
   type LimitStatus,
   NO_INTERVENTIONS,
 } from '../contract/index.js';
-import {
-  describeBudgetWait,
-  Limits,
-  overriddenLimits,
-  overrideAge,
-  pauseAge,
-} from '../features/limits/index.js';
+import { describeBudgetWait } from '../features/budgets/index.js';
+import { Limits, overriddenLimits, overrideAge, pauseAge } from '../features/limits/index.js';
 import { errorText } from '../queue/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';

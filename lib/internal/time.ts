@@ -47,12 +47,11 @@ export class Ticker {
   constructor(private readonly intervalMs: number) {}
 
   next(): Promise<void> {
-    return (this.#next ??= sleep(Math.max(this.#tickedAt + this.intervalMs - performance.now(), 0)).then(
-      () => {
-        this.#next = undefined;
-        this.#tickedAt = performance.now();
-      },
-    ));
+    const waitMs = Math.max(this.#tickedAt + this.intervalMs - performance.now(), 0);
+    return (this.#next ??= sleep(waitMs).then(() => {
+      this.#next = undefined;
+      this.#tickedAt = performance.now();
+    }));
   }
 }
 

@@ -162,17 +162,19 @@ export async function openProcess(store, features = {}, intercept?: Interceptor)
   };
   client.handle(Task, async (job, delivery) => {
     if (delivery.metadata.logs) await delivery.progress((delivery.log(job.data.text), job.data.text));
+    if (delivery.metadata.logs) await delivery.write(job.data.text);
     return work(job);
   });
   client.handle(Secret, work);
-  client.handle(Saga, async ({ data: { text, next, undo, child } }, { steps }) => {
+  client.handle(Saga, async ({ data: { text, next, undo, child } }, delivery) => {
+    const { steps } = delivery;
     const undoStep = (value) => {
       if (undo === 'fails') throw new FailJobException(`${text} cannot be undone`);
       undos.push(value);
     };
     await steps.run(
       'first',
-      async (step) => (await step.checkpoint(text), text),
+      async (step) => (await step.checkpoint(text), await delivery.write(text), text),
       undo ? { undo: undoStep } : {},
     );
     if (child) await steps.job('child', new Task(child));

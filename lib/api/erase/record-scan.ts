@@ -7,7 +7,7 @@ import {
   type MemberFailure,
   resultsInJournal,
 } from '../../features/batches/index.js';
-import { jobOfPage, OUTPUT_KIND } from '../../features/output/index.js';
+import { OUTPUT_KIND } from '../../features/output/index.js';
 import { STEPS_PREFIX, STOPPED_PREFIX } from '../../features/steps/index.js';
 import {
   isErased,
@@ -141,7 +141,7 @@ export class RecordScan {
   #sightingsIn(record: ScannedRecord): Seen[] {
     const { timers, storedName } = this.#selection.connection;
     const { kind, name, group } = record;
-    if (kind === OUTPUT_KIND) this.#jobsWithOutput.add(jobOfPage(name));
+    if (kind === OUTPUT_KIND) this.#jobsWithOutput.add(name.slice(0, name.indexOf(':')));
     // The names of schedules have no prefix.
     if (kind === timers.kind) return name.startsWith(TIMER_PREFIX) ? this.#inTimer(record) : [];
     const isForeign = isStatus(record)

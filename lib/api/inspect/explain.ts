@@ -62,7 +62,8 @@ export interface ExplainedJob extends JobSummary {
   readonly progress: WireValue;
   readonly result: WireValue;
   readonly log: JobLog | null;
-  readonly output: ShownOutput | null;
+  /** The start of what it has passed to `delivery.write()`. */
+  readonly output: readonly ShownOutput[];
   readonly startHistory: JobStartHistory | null;
   /** It is set while the job is among the failed jobs, from where it can be retried. */
   readonly failure: Pick<Failure, 'cause' | 'stack'> | null;
@@ -221,7 +222,8 @@ async function recorded(
     status && !record?.isTemporary
       ? await readDetails(connection.feature(Tracker).records, id, status)
       : null;
-  const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, body?.args ?? record?.args);
+  const args = body?.args ?? record?.args;
+  const redact = summarizer.redactorOf(body?.class ?? record?.name ?? null, args);
   const show = (value: unknown) => displayed(hideUsualNames(value), redact);
   const failure = stored && 'failure' in stored ? stored.failure : null;
   const failedRun = stored && 'failure' in stored ? stored.run : null;
@@ -235,9 +237,7 @@ async function recorded(
     error: run.error && { ...run.error, message: redact(run.error.message) },
   });
   const history = details && details.startHistory;
-  const args = body?.args ?? record?.args;
-  const known = { args, secrets: summarizer.secretsOf(record?.name ?? '', args) };
-  const hasOutput = status && details && hasOutputKept(status);
+  const hasOutput = status && record && hasOutputKept(status);
   return {
     isTracked: details !== null,
     startedAt: details?.startedAt ?? null,
@@ -248,9 +248,7 @@ async function recorded(
       ...details.log,
       lines: details.log.lines.map((line) => ({ ...line, text: redact(line.text) })),
     },
-    output: hasOutput
-      ? await showOutput(connection.feature(Outputs).pages, connection.keyring, id, known)
-      : null,
+    output: hasOutput ? await showOutput(connection.feature(Outputs), id, record.name, args) : [],
     startHistory: history && { ...history, starts: history.starts.map(redactError) },
     failure: failure && { cause: failure.cause, stack: failure.stack && redact(failure.stack) },
     timeline: timeline && {

@@ -172,17 +172,6 @@ export class Summarizer {
     return Secrets.of(definition ?? NO_MARKS, openArguments(keyring, args)).forDisplay;
   }
 
-  /** For data that is stored without redaction. Returns null if the job's class has secrets that can no longer be read. */
-  secretsOf(name: string, args: WireObject | undefined): Secrets | null {
-    const { registry, keyring } = this.viewer;
-    const definition = registry?.().find(name);
-    // Without the class, the arguments do not tell which of them are sensitive.
-    if (!definition) return new Secrets();
-    const opened = args && openArguments(keyring, args);
-    if (opened && !isLocked(opened)) return Secrets.of(definition, opened);
-    return mayHaveSecrets(definition.args) ? null : new Secrets();
-  }
-
   #redacted(job: JobSummary): JobSummary {
     const { group, error } = job;
     const metadata = hideUsualNames(job.metadata);

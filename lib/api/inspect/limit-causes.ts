@@ -89,13 +89,8 @@ export function limitCause(reached: ReachedLimit | null, facts: LimitFacts): Lim
       : pauseCause(group, facts);
   const owner = group !== null && groups.length === 1 ? `the group "${facts.labelOf(group)}"` : 'each group';
   if (reason === 'order') return { text: `the ${LIMIT_NAMES.order} of ${owner}`, action: 'show-limits' };
-  if (reason === 'budget') {
-    const { budget } = (group === null ? facts.limits : facts.limits?.perGroup) ?? {};
-    return {
-      text: `${group === null ? 'its budget' : `the budget of ${owner}`} (${formatLimit(budget)})`,
-      action: 'show-limits',
-    };
-  }
+  if (reason === 'budget')
+    return { text: group === null ? 'its budget' : `the budget of ${owner}`, action: 'show-limits' };
   const kind = { name: reason, isPerGroup: group !== null };
   const limit = kind.isPerGroup ? `the ${LIMIT_NAMES[reason]} of ${owner}` : `its ${LIMIT_NAMES[reason]}`;
   if (!override || !limitIn(override.limits, kind))

@@ -10,15 +10,9 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import type { BatchNode } from '../../features/batches/index.js';
-import { Budgets } from '../../features/budgets/index.js';
+import { Budgets, describeBudgetWait } from '../../features/budgets/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
-import {
-  describeBudgetWait,
-  limitPauseIn,
-  Limits,
-  pauseAge,
-  queuePauseIn,
-} from '../../features/limits/index.js';
+import { limitPauseIn, Limits, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { describeWait, Steps } from '../../features/steps/index.js';
 import { formatCount, formatJobs, formatWhen } from '../../internal/format.js';
@@ -178,22 +172,14 @@ async function limitReasons(
 }
 
 /** A running job may wait for a budget itself, and a ready one for the slots of such jobs. `group` is not redacted. */
-export async function budgetReasons(
-  connection: QueueConnection,
-  job: JobSummary,
-  group: string | null,
-): Promise<WaitReason[]> {
-  if (!connection.hasStateStore) return [];
+export async function budgetReasons(connection: QueueConnection, job: JobSummary, group: string | null) {
   const { store } = connection.feature(Budgets);
-  const reads = [...new Set([group, null])].map((each) => store.waitOf(job.queue, each).catch(ignoreOutage));
-  return (await Promise.all(reads)).flatMap((wait) => {
+  const groups = connection.hasStateStore ? [...new Set([group, null])] : [];
+  const waits = await Promise.all(groups.map((each) => store.waitOf(job.queue, each).catch(ignoreOutage)));
+  return waits.flatMap((wait) => {
     if (!wait || (job.state === 'running' && !wait.jobIds.includes(job.id))) return [];
-    const text = describeBudgetWait(wait, () => String(job.group));
-    const place = wait.jobIds.indexOf(job.id) + 1;
-    return reason(
-      'budget',
-      place === 0 ? `${text}.` : `${text}. It is number ${formatCount(place)} among them.`,
-    );
+    const own = job.state === 'running' ? ' This job is among them.' : '';
+    return reason('budget', `${describeBudgetWait(wait, job.group)}.${own}`);
   });
 }
 

@@ -13,7 +13,6 @@ import {
   stateNameOf,
 } from '../../api/index.js';
 import { DELAY_SECONDS, NAME, UNIQUE_KEY } from '../../contract/index.js';
-import { type ShownOutput, textOfOutput } from '../../features/output/index.js';
 import type { JobStartHistory, TrackedJob } from '../../features/tracking/index.js';
 import { must } from '../../internal/options.js';
 import { usageError } from '../../module/configuration/flags.js';
@@ -182,16 +181,11 @@ function describeJob(job: ExplainedJob, notes: readonly string[]): string {
     log:
       (log?.dropped ? `(${formatCount(log.dropped)} earlier lines were dropped)\n` : '') +
       formatTable(lines ?? []),
-    output: output && describeOutput(output),
+    output: output.map(({ step, text }) => (step === null ? text : `(${step})\n${text}`)).join('\n'),
   };
   return formatFields(
     Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null && value !== '')),
   );
-}
-
-function describeOutput({ parts, note }: ShownOutput): string {
-  const texts = parts.map((part) => `${part.step === null ? '' : `(${part.step})\n`}${textOfOutput(part)}`);
-  return [...texts, ...(note === null ? [] : [`(${note})`])].join('\n');
 }
 
 function describeStarts(history: JobStartHistory): string {

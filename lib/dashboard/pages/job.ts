@@ -7,7 +7,6 @@ import {
   stateNameOf,
   whyNoArgs,
 } from '../../api/index.js';
-import { type ShownOutput, textOfOutput } from '../../features/output/index.js';
 import type { JobStart, StartOutcome } from '../../features/tracking/index.js';
 import { formatCount, formatMs } from '../../internal/format.js';
 import { truncate } from '../../queue/truncate.js';
@@ -116,7 +115,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
         card(state === 'failed' ? 'Error' : 'Last error', [pre(`${error.name}: ${error.message}`), stack]),
       owedCard(visit, job),
       stepsCard(visit, job),
-      job.output && outputCard(job.output),
+      outputCard(job),
       card('Details', [details(site, job), rerun.note]),
       markup`<div class="columns" data-key="values">${values}</div>`,
       runCards(site, job),
@@ -211,14 +210,12 @@ function runCards(site: Site, job: ExplainedJob): Content {
   return markup`<div class="columns" data-key="runs">${card('Starts', startList(site, job))}${card('Log', log(job))}</div>`;
 }
 
-function outputCard({ parts, note }: ShownOutput): Content {
-  const shown = parts.map((part) => {
-    const labels = [part.step && `Step ${part.step}`, part.attempt > 1 && `Attempt ${part.attempt}`].filter(
-      Boolean,
-    );
-    return [labels.length > 0 && notes([labels.join(' · ')]), pre(textOfOutput(part))];
-  });
-  return card('Output', [shown, note && notes([note])]);
+function outputCard({ output }: ExplainedJob): Content {
+  const parts = output.map(({ step, attempt, text }) => [
+    (step !== null || attempt > 1) && notes([`${step === null ? 'Attempt' : `${step}, attempt`} ${attempt}`]),
+    pre(text),
+  ]);
+  return parts.length > 0 && card('Output', parts);
 }
 
 function chainCard(site: Site, chain: ExplainedJob['chain']): Content {

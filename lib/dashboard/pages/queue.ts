@@ -11,14 +11,8 @@ import {
   type LimitStatus,
   type RateLimit,
 } from '../../contract/index.js';
-import {
-  describeBudgetWait,
-  limitPauseIn,
-  Limits,
-  overrideAge,
-  pauseAge,
-  queuePauseIn,
-} from '../../features/limits/index.js';
+import { describeBudgetWait } from '../../features/budgets/index.js';
+import { limitPauseIn, Limits, overrideAge, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { formatAge, formatCount } from '../../internal/format.js';
 import { button } from '../actions.js';
@@ -173,13 +167,15 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
   const interventions = await interventionsOf(visit, queue);
   const pause = limitPauseIn(interventions, null);
   const { budget, perGroup } = status.limits ?? {};
-  const budgets = {
-    Budget: budget && formatLimit(budget),
-    'Budget per group': perGroup?.budget && formatLimit(perGroup.budget),
-  };
+  if (budget) values.push(['Budget', formatLimit(budget)]);
+  if (perGroup?.budget) values.push(['Budget per group', formatLimit(perGroup.budget)]);
+  const waits = (status.budgetWaits ?? []).map(async (wait) => {
+    const label = wait.group && (await labelsOf(visit, queue, status.budgetWaits))(wait.group);
+    return `${describeBudgetWait(wait, label)}.`;
+  });
   return [
-    facts({ ...Object.fromEntries(values), ...budgets }),
-    await budgetNotes(visit, queue, status),
+    facts(Object.fromEntries(values)),
+    notes(await Promise.all(waits)),
     pause
       ? notes([`The queue has been paused ${pauseAge(pause)}.`])
       : status.heldBy && notes([`The queue has reached its ${LIMIT_NAMES[status.heldBy]}.`]),
@@ -189,19 +185,9 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
   ];
 }
 
-async function budgetNotes(visit: Visit, queue: string, { budgetWaits = [] }: LimitStatus): Promise<Content> {
-  if (budgetWaits.length === 0) return null;
-  const labelOf = await labelsOf(
-    visit,
-    queue,
-    budgetWaits.flatMap(({ group }) => group ?? []),
-  );
-  return notes(budgetWaits.map((wait) => `${describeBudgetWait(wait, labelOf)}.`));
-}
-
-function labelsOf(visit: Visit, queue: string, names: readonly string[]): Promise<(group: string) => string> {
-  const { site } = visit;
-  return visit.read(site, ['labels', queue, names.toSorted()], () => groupLabels(site.connection, queue));
+function labelsOf(visit: Visit, queue: string, rows: readonly { readonly group: string | null }[] = []) {
+  const key = ['labels', queue, rows.map(({ group }) => String(group)).sort()];
+  return visit.read(visit.site, key, () => groupLabels(visit.site.connection, queue));
 }
 
 async function groups(visit: Visit, queue: string, status: LimitStatus): Promise<ResolvedContent> {
@@ -222,11 +208,7 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
     isPausedByOperator(row, status)
       ? badge('paused')
       : row.waiting > 0 && row.heldBy && badge('held', LIMIT_NAMES[row.heldBy]);
-  const labelOf = await labelsOf(
-    visit,
-    queue,
-    rows.map(({ group }) => group),
-  );
+  const labelOf = await labelsOf(visit, queue, rows);
   const nameOf = (group: string): Content =>
     labelOf(group) === group ? queueLink(site, queue, group, { group, state: 'ready' }) : labelOf(group);
   const interventions = await interventionsOf(visit, queue);

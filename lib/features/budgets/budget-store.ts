@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import type { BudgetWait } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
+import { formatAge, formatJobs } from '../../internal/format.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { isAhead, Records, type RecordView } from '../../state/index.js';
 import {
@@ -23,6 +24,7 @@ interface Request {
 /** A budget at the time of a request. `waits` has the milliseconds that are left for each waiting call. */
 export interface BudgetState {
   readonly createdAt: number;
+  readonly now: number;
   readonly waits: ReadonlyMap<string, number>;
 }
 
@@ -71,8 +73,14 @@ export class BudgetStore {
     });
     // Workers with different sizes must agree on who is covered, so a reader goes by the stored size.
     const record = refilled(value, value === null ? bucket : bucketOf(value), now);
-    return { createdAt: record.createdAt, waits: waitsIn(record) };
+    return { createdAt: record.createdAt, now, waits: waitsIn(record) };
   }
+}
+
+export function describeBudgetWait({ group, jobIds, waitSeconds }: BudgetWait, label = group): string {
+  const jobs = `${formatJobs(jobIds.length, 'running')} ${jobIds.length === 1 ? 'waits' : 'wait'}`;
+  const owner = group === null ? 'the queue' : `the group "${label}"`;
+  return `${jobs} for the budget of ${owner}, for up to ${formatAge(waitSeconds)}`;
 }
 
 /** A group can have characters that the name of a record cannot. */

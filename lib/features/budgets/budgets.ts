@@ -15,7 +15,7 @@ import { type BudgetState, BudgetStore } from './budget-store.js';
 export class Budgets implements WorkerFeature {
   readonly store: BudgetStore;
   /** The test helpers set it. It moves their clock, so that a job need not wait. */
-  skipTime: ((ms: number) => void) | undefined;
+  advanceTo: ((time: number) => void) | undefined;
 
   constructor(readonly connection: QueueConnection) {
     this.store = new BudgetStore(connection);
@@ -59,14 +59,9 @@ class Spending implements Feature {
   async #spend(delivery: HeldDelivery, amount: number): Promise<Correction> {
     const buckets = this.#bucketsFor(delivery, amount);
     const step = delivery.runningStep?.('spend()');
-    const assertWanted = (): void => {
-      if (delivery.abortReason !== null) throw delivery.abortReason;
-      if (delivery.hasEnded || step?.hasEnded)
-        throw new InvalidQueueArgumentException('spend(): the job or its step has ended. Await this call.');
-    };
+    const assertWanted = (): void => delivery.assertRunning('spend()', step);
     const taken: Bucket[] = [];
     try {
-      assertWanted();
       await delivery.withoutTimeout(async () => {
         for (const bucket of buckets) {
           await this.#take(delivery, bucket, [`${delivery.job.id}:${uniqueText()}`, amount], assertWanted);
@@ -93,9 +88,7 @@ class Spending implements Feature {
     const { group = null } = job.body;
     const { budget, perGroup } = limitsOf(settings.limits, queue) ?? {};
     if ((budget ?? perGroup?.budget) === undefined) {
-      const place = this.#budgets.skipTime
-        ? '`limits`, also in recordQueues()'
-        : settingOf(backend, 'limits');
+      const place = this.#budgets.advanceTo ? '`limits` of recordQueues()' : settingOf(backend, 'limits');
       throw new InvalidQueueArgumentException(
         `spend(): the queue "${queue}" has no budget on ${description}. Add an entry such as ` +
           `"${queue}": { concurrency: 10, budget: { max: 90000, perSeconds: 60 } } to ${place}.`,
@@ -133,10 +126,10 @@ class Spending implements Feature {
     };
     try {
       for (;;) {
-        const { createdAt, waits } = await this.#outages.retryOrInterrupt(delivery, look);
+        const { createdAt, now, waits } = await this.#outages.retryOrInterrupt(delivery, look);
         if (joinedIn !== createdAt) joinedIn = undefined;
         else if (!waits.has(id)) return;
-        await this.#pause(delivery, waits.get(id) ?? POLL_MS);
+        await this.#pause(delivery, now, Math.ceil(waits.get(id) ?? POLL_MS));
       }
     } catch (error) {
       const leaving = store.request(bucket, (record) => {
@@ -148,16 +141,16 @@ class Spending implements Feature {
     }
   }
 
-  async #pause(delivery: HeldDelivery, waitMs: number): Promise<void> {
+  async #pause(delivery: HeldDelivery, now: number, waitMs: number): Promise<void> {
     if (this.#worker.isShuttingDown()) {
       const error = new Error('spend(): the worker is stopping, so the job is requeued.');
-      throw delivery.interrupt({ action: 'requeue', error, delaySeconds: 0, isInterrupted: true });
+      delivery.interruption ??= { action: 'requeue', error, delaySeconds: 0, isInterrupted: true };
+      throw error;
     }
     // Monitoring must not take the job for a hung one.
     PROGRESS_AT.set(delivery, Date.now());
-    const { skipTime } = this.#budgets;
-    if (skipTime) skipTime(Math.ceil(waitMs));
-    else await (waitMs < POLL_MS ? sleep(Math.ceil(waitMs)) : this.#polls.next());
+    if (this.#budgets.advanceTo) this.#budgets.advanceTo(now + waitMs);
+    else await (waitMs < POLL_MS ? sleep(waitMs) : this.#polls.next());
   }
 
   /** A write whose response was lost may have been applied. So a charge is repeated, but a refund is not. */

@@ -1,1 +1,2 @@
+export { describeBudgetWait } from './budget-store.js';
 export * from './budgets.js';

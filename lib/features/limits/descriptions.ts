@@ -1,13 +1,12 @@
 // The words for limits, pauses and overrides, which findings, the CLI and the dashboard share.
 import type {
   ActiveOverride,
-  BudgetWait,
   Interventions,
   LimitsOverride,
   Pause,
   RateLimit,
 } from '../../contract/index.js';
-import { formatAge, formatCount, formatJobs, formatWhen, secondsSince } from '../../internal/format.js';
+import { formatAge, formatCount, formatWhen, secondsSince } from '../../internal/format.js';
 
 type LimitValue = RateLimit | number | null | undefined;
 
@@ -36,15 +35,6 @@ export function formatLimit(limit: LimitValue): string {
   if (!limit) return 'none';
   const burst = limit.burst === undefined || 'pace' in limit ? '' : `, burst ${formatCount(limit.burst)}`;
   return `${formatCount(limit.max)} every ${limit.perSeconds} s${burst}`;
-}
-
-export function describeBudgetWait(
-  { group, jobIds, waitSeconds }: BudgetWait,
-  labelOf = (name: string) => name,
-): string {
-  const owner = group === null ? 'the queue' : `the group "${labelOf(group)}"`;
-  const verb = jobIds.length === 1 ? 'waits' : 'wait';
-  return `${formatJobs(jobIds.length, 'running')} ${verb} for the budget of ${owner}, for up to ${formatAge(waitSeconds)}`;
 }
 
 /** Returns a text such as "concurrency: 1 (configured: 10)" for each limit that is overridden. */

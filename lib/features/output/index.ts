@@ -1,4 +1,3 @@
-export { showOutput, type ShownOutput, textOfOutput } from './display.js';
+export { showOutput, type ShownOutput } from './display.js';
+export { hasOutputKept, OUTPUT_KIND, OUTPUT_PREFIX } from './output-store.js';
 export * from './outputs.js';
-export { jobOfPage, OUTPUT_KIND } from './pages.js';
-export { hasOutputKept } from './reader.js';

@@ -148,14 +148,11 @@ async function attempt(session: Session, runner: Runner, work: Work, step: Store
   PROGRESS_AT.set(delivery, Date.now());
   running += 1;
   try {
-    const value = await inStep
-      .run({ session, step: current }, () =>
-        telemetry.within(span, job, () => perform(session, work, context)),
-      )
-      .finally(() => {
-        current.hasEnded = true;
-        return current.beforeEnd?.();
-      });
+    const run = () => telemetry.within(span, job, () => perform(session, work, context));
+    const value = await inStep.run({ session, step: current }, run).finally(() => {
+      current.hasEnded = true;
+      return current.beforeEnd?.();
+    });
     if (stop !== undefined) throw stop;
     const result = storedValue(session, work, value);
     // A replay does not read the results of other jobs again. It finds their secrets by comparing the two copies.

@@ -23,6 +23,7 @@ export { deleteFailedJob, type DeletionOptions } from './failed-deletion.js';
 export * from './job-details.js';
 export * from './job-events.js';
 export * from './job-history.js';
+export type * from './job-output.js';
 export * from './job-record.js';
 export * from './job-records.js';
 export { hasDelayedMessage, type JobStart, type JobStartHistory, lastStartOf } from './job-starts.js';

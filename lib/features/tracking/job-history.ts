@@ -7,6 +7,7 @@ import { deletionOptions, type QueueConnection, timeAgo } from '../../queue/inde
 import { assertWritten, PAGE } from '../../state/index.js';
 import { HistoryTrimmer } from './history-trimmer.js';
 import { type JobDetails, readDetails } from './job-details.js';
+import type { OutputHooks } from './job-output.js';
 import {
   claimLeftMs,
   FINISHED_STATES,
@@ -15,7 +16,6 @@ import {
   statusOf,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
-import type { OutputHooks } from './neighbours.js';
 import { removeExpiredOutcomes } from './outcome-expiry.js';
 
 /** The options of `history.list()`. */
@@ -59,7 +59,7 @@ export class JobHistory {
   readonly #outputs: OutputHooks;
 
   /** @internal */
-  constructor({ records, outputs }: { readonly records: JobRecords; readonly outputs: OutputHooks }) {
+  constructor(records: JobRecords, outputs: OutputHooks) {
     this.#records = records;
     this.#outputs = outputs;
   }
@@ -99,8 +99,7 @@ export class JobHistory {
         // A job that was retried since the read has another version, and keeps its status.
         const outcome = await client.write({ kind, name, ifVersion: view.record.version, put: null });
         assertWritten([outcome]);
-        if (outcome.status !== 'applied') return;
-        deleted += 1;
+        if (outcome.status === 'applied') deleted += 1;
         await this.#outputs.deleteUnlessKept(name);
       });
     }

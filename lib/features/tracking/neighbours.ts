@@ -1,13 +1,7 @@
 // What tracking needs from the features that build on it. `lib/module/features.ts` supplies them.
-import type {
-  ClearScope,
-  JobBody,
-  QueuedJob,
-  SignalOptions,
-  StepTimeline,
-  WireValue,
-} from '../../contract/index.js';
+import type { ClearScope, JobBody, QueuedJob, SignalOptions, StepTimeline } from '../../contract/index.js';
 import type { ClassFilter } from './class-filter.js';
+import type { OutputHooks } from './job-output.js';
 import type { FailedDelivery, JobRecord, StatusView } from './job-record.js';
 
 export interface Neighbours {
@@ -17,39 +11,6 @@ export interface Neighbours {
   readonly debouncer: CancelListener;
   readonly scheduleRuns: ScheduleRunHooks;
   readonly outputs: OutputHooks;
-}
-
-/** The options of `output()`. */
-export interface OutputOptions {
-  /** Begins after the piece with this position, such as the header `Last-Event-ID`. Defaults to the start. */
-  readonly after?: string | null | undefined;
-  /** Ends the reading, but does not cancel the job. */
-  readonly signal?: AbortSignal | undefined;
-}
-
-/**
- * One value that a job has passed to `delivery.write()`.
- *
- * @publicApi
- */
-export interface OutputPiece<Data = WireValue> {
-  readonly data: Data;
-  /** Pass it as `after` to continue from here. */
-  readonly position: string;
-  /** It rises when the job, or this step, has started over. Drop the earlier pieces of the job or the step then. */
-  readonly attempt: number;
-  /** The name of the step that wrote it. It is absent in a job without steps. */
-  readonly step?: string;
-}
-
-export interface OutputHooks {
-  read<Data>(
-    id: string,
-    options: OutputOptions,
-    filter: ClassFilter | undefined,
-  ): AsyncGenerator<OutputPiece<Data>, void, undefined>;
-  /** Call after a status, or its data, has been deleted. */
-  deleteUnlessKept(id: string): Promise<void>;
 }
 
 export interface ScheduleRunHooks {

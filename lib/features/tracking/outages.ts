@@ -49,19 +49,15 @@ export class Outages {
   }
 
   /** For a request that the handler waits for. An outage that lasts must not cost the job an attempt. */
-  async retryOrInterrupt<T>(delivery: HeldDelivery, request: () => Promise<T>): Promise<T> {
-    try {
-      const log = (error: unknown) => error instanceof QueueServerException && this.log(delivery, error);
-      return await retrying(LONG_RETRY_MS, request, this.#worker.stopped, log);
-    } catch (error) {
-      throw error instanceof QueueServerException ? delivery.interrupt(await this.requeue(error)) : error;
-    }
+  retryOrInterrupt<T>(delivery: HeldDelivery, request: () => Promise<T>): Promise<T> {
+    const log = (error: unknown) => error instanceof QueueServerException && this.log(delivery, error);
+    return retrying(LONG_RETRY_MS, request, this.#worker.stopped, log).catch(async (error: unknown) => {
+      if (error instanceof QueueServerException) delivery.interruption ??= await this.requeue(error);
+      throw error;
+    });
   }
 
-  async requeue(
-    error: unknown,
-    seconds = OUTAGE_DELAY_SECONDS,
-  ): Promise<Extract<Verdict, { action: 'requeue' }>> {
+  async requeue(error: unknown, seconds = OUTAGE_DELAY_SECONDS): Promise<Verdict> {
     const delaySeconds = Math.min(seconds, this.#connection.backend.capabilities.maxReleaseDelaySeconds);
     // A backend without delays would redeliver the job in a busy loop.
     if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);

@@ -22,8 +22,8 @@ import {
   type StatusView,
   withLastError,
 } from './job-record.js';
+import type { OutputOptions, OutputPiece } from './job-output.js';
 import type { JobRecords } from './job-records.js';
-import type { OutputOptions, OutputPiece } from './neighbours.js';
 import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
 import type { Tracker } from './tracker.js';
 
@@ -113,11 +113,9 @@ export class TrackedJob<Result = unknown> {
    * @throws InvalidQueueArgumentException if `after` is not a position of this job's output
    * @throws MissingEncryptionKeyException or DecryptionFailedException
    */
-  async *output<Data = WireValue>(
-    options: OutputOptions = {},
-  ): AsyncGenerator<OutputPiece<Data>, void, undefined> {
+  async *output<Data = WireValue>(options: OutputOptions = {}): AsyncGenerator<OutputPiece<Data>, void> {
     this.#assertCommitted('output()');
-    yield* this.#tracker.outputs.read<Data>(this.id, options, this.#filter);
+    yield* this.#tracker.outputs.follow(this.id, options, this.#filter) as AsyncGenerator<OutputPiece<Data>>;
   }
 
   /** Returns the durable steps of the job and what it waits for, or null if the job is unknown or has no steps. */

@@ -84,30 +84,29 @@ export class Secrets {
     return this.#received !== undefined;
   }
 
-  /** Whether it has secrets that the arguments of one job do not tell. */
-  get hasMoreThanArguments(): boolean {
-    return (
-      this.#hasAdded || this.hasReceived || (this.#jobs.length > 1 && (!this.isEmpty || this.hasUsualNames))
-    );
+  get hasAny(): boolean {
+    return !this.isEmpty || this.hasUsualNames;
   }
 
-  /** For a text that may end in the middle of a secret of the arguments. A longer part is redacted anywhere. */
-  withoutCutSecret(text: string): string {
-    let cut = 0;
+  /** Whether it has secrets that the arguments of one job do not tell. */
+  get hasMoreThanArguments(): boolean {
+    return this.#hasAdded || this.hasReceived || (this.#jobs.length > 1 && this.hasAny);
+  }
+
+  /** Like `forDisplay`, for a text that may end in the middle of a secret of the arguments. */
+  forDisplayOfStart(start: string): string {
+    const text = this.forDisplay(start);
+    let cut = MIN_LENGTH - 1;
     const check = (secret: Secret): void => {
       for (const spelling of spellingsOf(secret))
-        for (
-          let length = Math.min(spelling.length, QUOTED_LENGTH);
-          length > cut && length >= MIN_LENGTH;
-          length -= 1
-        )
+        for (let length = Math.min(spelling.length, QUOTED_LENGTH); length > cut; length -= 1)
           if (text.endsWith(spelling.slice(0, length))) cut = length;
     };
     for (const { definition, args } of this.#jobs) {
       forEachSecret(definition?.args ?? null, args, check);
       forEachNamedString(args, check);
     }
-    return cut === 0 ? text : text.slice(0, -cut) + REDACTED;
+    return cut < MIN_LENGTH ? text : text.slice(0, -cut) + REDACTED;
   }
 
   /** Adds the strings and numbers in a value. */

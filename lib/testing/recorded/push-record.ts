@@ -104,8 +104,6 @@ export class PushRecord {
     this.#nowMs = Math.max(this.#nowMs, timeMs);
   }
 
-  readonly skip = (ms: number): void => this.advanceTo(this.#nowMs + ms);
-
   msSincePush(id: string): number {
     return this.#nowMs - (this.#pushTimes.get(id) ?? this.#nowMs);
   }

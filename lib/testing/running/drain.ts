@@ -70,15 +70,8 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
     if (delayed) assertBrowsable(connection);
   }
   application.jobs.scopes.assertHandlers(application.jobs.registry.definitions());
-  const workers = connections.map(
-    (connection) =>
-      new ObservedWorker(
-        application,
-        connection,
-        connection instanceof RecordedConnection ? connection.record : undefined,
-        maxAttempts,
-      ),
-  );
+  const clock = connections.find((connection) => connection instanceof RecordedConnection)?.record;
+  const workers = connections.map((each) => new ObservedWorker(application, each, clock, maxAttempts));
   const outcomes: JobOutcome[] = [];
   for (;;) {
     for (let next = await runNext(workers); next !== null; next = await runNext(workers)) {

@@ -78,7 +78,7 @@ export type JobOutcome =
 
 /** A clock that only a test moves. */
 export interface TestClock {
-  skip(this: void, ms: number): void;
+  advanceTo(time: number): void;
   msSincePush(id: string): number;
 }
 
@@ -98,7 +98,7 @@ export class ObservedWorker {
     clock?: TestClock,
     maxAttempts?: number,
   ) {
-    connection.feature(Budgets).skipTime = clock?.skip;
+    connection.feature(Budgets).advanceTo = clock?.advanceTo.bind(clock);
     const ageing: Feature = {
       beforeRun: (delivery) => void (delivery.skippedMs = clock?.msSincePush(delivery.job.id)),
     };

@@ -1,4 +1,5 @@
 import {
+  InvalidQueueArgumentException,
   type JobSpan,
   LeaseLostException,
   nowOn,
@@ -16,7 +17,14 @@ import {
   NOTHING_TO_DISPOSE,
   Secrets,
 } from '../../jobs/index.js';
-import type { byHook, Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import type {
+  byHook,
+  Feature,
+  HeldDelivery,
+  RunningStep,
+  TelemetryGuard,
+  Verdict,
+} from '../../queue/index.js';
 import { EarlierResult } from '../../queue/reported-value.js';
 import { AckCommit } from '../../state/index.js';
 import type { Chunk } from '../chunks/chunk.js';
@@ -112,7 +120,7 @@ export class Delivery implements HeldDelivery {
   aroundHandler: HeldDelivery['aroundHandler'];
   runningStep: HeldDelivery['runningStep'];
   skippedMs: number | undefined;
-  interruption: Extract<Verdict, { action: 'requeue' }> | undefined;
+  interruption: Verdict | undefined;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
   /** The place of the delivery in `Slots`, or -1 while it has none. */
@@ -344,7 +352,7 @@ export class Delivery implements HeldDelivery {
   }
 
   #settle(verdict: Verdict): Promise<void> | undefined {
-    if (this.hasEnded) return undefined;
+    if (this.#state !== 'reserved' && this.#state !== 'running') return undefined;
     this.#state = 'settling';
     return this.#decideAndSend(verdict);
   }
@@ -426,7 +434,7 @@ export class Delivery implements HeldDelivery {
 
   /** Whether the error reports that this job was cancelled, has lost its lease or was interrupted. */
   isInterruptedBy(error: Error): boolean {
-    const reasons = [this.abortReason, this.#completion?.refusal, this.interruption?.error];
+    const reasons = [this.abortReason, this.#completion?.refusal, Object(this.interruption).error];
     return this.timeout === null && reasons.includes(error);
   }
 
@@ -442,10 +450,6 @@ export class Delivery implements HeldDelivery {
 
   get isEnding(): boolean {
     return this.#state === 'settling' || this.#state === 'settled';
-  }
-
-  get hasEnded(): boolean {
-    return this.#state !== 'reserved' && this.#state !== 'running';
   }
 
   get isForcedToStop(): boolean {
@@ -531,8 +535,10 @@ export class Delivery implements HeldDelivery {
     this.reschedule();
   }
 
-  interrupt(verdict: Extract<Verdict, { action: 'requeue' }>): unknown {
-    return (this.interruption ??= verdict).error;
+  assertRunning(call: string, step: RunningStep | undefined): void {
+    if (this.abortReason !== null) throw this.abortReason;
+    if (this.#state !== 'running' || step?.hasEnded)
+      throw new InvalidQueueArgumentException(`${call}: the job or its step has ended. Await this call.`);
   }
 
   endWithAck(): void {

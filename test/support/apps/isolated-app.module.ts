@@ -158,6 +158,17 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
     delivery.log(inspect(await queue.job(delivery.metadata['source'] as string).result()));
   },
   pause: (delivery) => delivery.pauseQueue({ seconds: 0.01 }),
+  stream: async (delivery) => {
+    await (await delivery.spend(100)).correct(0);
+    await delivery.spend(100);
+    await delivery.write('😀'[0]);
+    void delivery.write({ text: 'last' });
+    const codes = [delivery.write(new Date()), delivery.spend(101)].map((call) =>
+      call.catch(({ code }) => code),
+    );
+    return Promise.all(codes);
+  },
+  spend: (delivery) => delivery.spend(100).then(() => delivery.attempts),
   complete: (delivery) => delivery.complete({ transaction: {} }),
   push: async (_, queue) =>
     queue.job((await queue.push(new Plain({ act: 'pid' }), { uniqueKey: 'a' })) as string).result(),
@@ -205,7 +216,11 @@ export function isolatedApp(options: QueueModuleOptions = {}): DynamicModule {
     stateStore: true,
     track: true,
     leaseSeconds: Number(variable('LEASE_SECONDS')),
-    limits: { limited: {}, rated: { rate: { max: 2, perSeconds: 3_600, burst: 2 } } },
+    limits: {
+      limited: {},
+      rated: { rate: { max: 2, perSeconds: 3_600, burst: 2 } },
+      llm: { concurrency: 1, budget: { max: 100, perSeconds: 3_600 } },
+    },
     encryption: variable('KEY') ? { keys: [variable('KEY')] } : undefined,
   };
   const connection = JSON.parse(variable('DATABASE_CONNECTION')) as SqlConnectionOptions;

@@ -8,7 +8,7 @@ const secret = 'hunter2-token';
 
 describe('in a child', () => {
   let shared: Awaited<ReturnType<typeof openSite>>;
-  beforeAll(async () => void (shared = await openSite({ args: ['--queue=heavy,plain,limited'] })));
+  beforeAll(async () => void (shared = await openSite({ args: ['--queue=heavy,plain,limited,llm'] })));
   afterAll(() => shared.fixture.close());
 
   test('which starts on demand and is reused, only isolated jobs run', async () => {
@@ -112,6 +112,21 @@ describe('in a child', () => {
     });
   });
 
+  test('a job spends a budget and writes output, and a cancellation ends its wait', async () => {
+    const job = await shared.push(new Heavy({ act: 'stream' }), { queue: 'llm' });
+    expect(await Array.fromAsync(job.output())).toMatchObject([
+      { data: '😀'[0] },
+      { data: { text: 'last' } },
+    ]);
+    expect(await job.result()).toEqual(['INVALID_QUEUE_ARGUMENT', 'INVALID_QUEUE_ARGUMENT']);
+    const admin = new QueueAdmin(shared.queue);
+    const waiters = async () => (await admin.limits('llm')).budgetWaits.length;
+    const waiting = await shared.push(new Heavy({ act: 'spend' }), { queue: 'llm' });
+    await waitFor('the wait', async () => (await waiters()) === 1);
+    await waiting.cancel();
+    await waitFor('the end of the wait', async () => (await waiters()) === 0);
+  });
+
   test('a job pushes another', async () => {
     expect(await shared.run(new Heavy({ act: 'push' }))).toBe(shared.worker.pid);
   });
@@ -154,5 +169,22 @@ test(
     expect(fixture.lines('disposed')).toMatchObject([{ pid }, { pid }]);
     expect(worker.logged().filter((line) => line.pid === pid && line.message.event)).toEqual([]);
     expect(fixture.lines('scheduled')).toMatchObject([{ pid: worker.pid }]);
+  },
+);
+
+test(
+  'a stop requeues an isolated job that waits for a budget, without using an attempt',
+  RELEASE,
+  async () => {
+    const { push, run, queue, worker } = await site({ args: ['--queue=llm'] });
+    await run(new Heavy({ act: 'spend' }), { queue: 'llm' });
+    const job = await push(new Heavy({ act: 'spend' }), { queue: 'llm' });
+    await waitFor(
+      'the wait',
+      async () => (await new QueueAdmin(queue).limits('llm')).budgetWaits.length === 1,
+    );
+    process.kill(worker.pid, 'SIGTERM');
+    expect(await worker.exit()).toBe(0);
+    expect(await job.status()).toMatchObject({ state: 'waiting', attempts: 0 });
   },
 );
