@@ -52,7 +52,7 @@ export interface FeatureOptions {
   readonly appVersion?: string | undefined;
   /** How long the status of a finished job is kept. The first limit that is reached applies. */
   readonly history?: HistoryOptions;
-  /** Concurrency and rate limits by queue name. They hold across all workers. RabbitMQ and SQS need a `stateStore` for them. */
+  /** Concurrency limits, rates and budgets by queue name, across all workers. Budgets, RabbitMQ and SQS need a `stateStore`. */
   readonly limits?: Readonly<Record<string, QueueLimits>>;
   /**
    * RabbitMQ and SQS cannot tell a purged job from one that is still queued. There, a job that has been ready for this many

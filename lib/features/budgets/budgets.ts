@@ -11,7 +11,7 @@ import { LONG_RETRY_MS, Outages, SHORT_RETRY_MS } from '../tracking/index.js';
 import { type Bucket, type Call, credited, isListed, joined, left } from './budget-record.js';
 import { type BudgetState, BudgetStore } from './budget-store.js';
 
-/** The budgets of one connection (ADR 0097). */
+/** The budgets of one connection (ADR 0096). */
 export class Budgets implements WorkerFeature {
   readonly store: BudgetStore;
   /** The test helpers set it. It moves their clock, so that a job need not wait. */

@@ -1,4 +1,4 @@
-// The stored output of a job (ADR 0098). It has two kinds of records, both JSON:
+// The stored output of a job (ADR 0097). It has two kinds of records, both JSON:
 //
 // | Record | Name                    | Holds                                             | Written                             |
 // | ------ | ----------------------- | ------------------------------------------------- | ----------------------------------- |

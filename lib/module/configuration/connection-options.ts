@@ -136,7 +136,7 @@ export const CONNECTION_OPTIONS = {
     parse: parseJson,
     schema: LIMITS,
     variable: 'QUEUE_<NAME>_LIMITS',
-    summary: 'Concurrency and rate limits by queue, as JSON, such as `{"mail":{"concurrency":5}}`.',
+    summary: 'Concurrency limits, rates and budgets by queue, as JSON, such as `{"mail":{"concurrency":5}}`.',
   },
 } satisfies OptionTable;
 
