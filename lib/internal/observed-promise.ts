@@ -1,3 +1,5 @@
+import { InFlight } from './in-flight.js';
+
 /** A promise that knows whether anyone waits for it. `await` calls the `then()` of a subclass. */
 class ObservedPromise<T> extends Promise<T> {
   isObserved = false;
@@ -22,4 +24,22 @@ export function mayBeIgnored<T>(work: () => Promise<T>, onIgnored: (error: unkno
   promise.catch((error: unknown) => setImmediate(() => promise.isObserved || onIgnored(error)));
   promise.isObserved = false;
   return promise;
+}
+
+/** Calls whose errors must not go unnoticed. */
+export class ObservedCalls {
+  readonly #inFlight = new InFlight();
+  readonly #rejected: ObservedPromise<unknown>[] = [];
+
+  /** `call` has just come from `mayBeIgnored()`. */
+  add<T>(call: Promise<T>): Promise<T> {
+    void this.#inFlight.track(call.catch(() => this.#rejected.push(call as ObservedPromise<T>)));
+    return Object.assign(call, { isObserved: false });
+  }
+
+  /** Waits for the calls, and throws the first error that their caller has ignored. */
+  async assertNoneIgnored(): Promise<void> {
+    await this.#inFlight.ended();
+    await this.#rejected.find((call) => !call.isObserved);
+  }
 }

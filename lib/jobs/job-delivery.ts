@@ -5,7 +5,7 @@ import {
   type QueuedJob,
   SECONDS_OPTION,
 } from '../contract/index.js';
-import { mayBeIgnored } from '../internal/observed-promise.js';
+import { mayBeIgnored, ObservedCalls } from '../internal/observed-promise.js';
 import { finite, knownOptions } from '../internal/options.js';
 import type { JobSteps } from './job-steps.js';
 
@@ -68,7 +68,7 @@ export interface JobDeliveryFields {
   pauseFor?(call: string, group: string | null, seconds: number): Promise<void>;
   /** Without these two, `spend()` never waits, and `write()` does nothing. */
   spend?(amount: number): Promise<Correction>;
-  write?(data: unknown): Promise<void>;
+  write?(data: unknown, calls: ObservedCalls): Promise<void>;
   /** Logs an error of the method `call`. */
   warn?(event: DeliveryWarning, call: string, error: unknown): void;
   /** Logs that nothing subscribed to a returned Observable. */
@@ -96,6 +96,7 @@ export class JobDelivery {
   readonly headers: Readonly<Record<string, string>>;
   readonly #fields: JobDeliveryFields;
   #pushedAt: Date | null = null;
+  #writes: ObservedCalls | null = null;
   /** The methods that have logged a warning. Each does so once in a delivery. */
   #warned: Set<string> | null = null;
 
@@ -269,10 +270,11 @@ export class JobDelivery {
    * the piece is buffered. All pieces are stored before the outcome of the job. In a job with steps, call it inside a step.
    *
    * @throws InvalidQueueArgumentException if the job is not tracked, `data` is invalid, or the output would exceed 16 MiB
-   * @throws the reason of `signal`, if it has aborted
+   * @throws the reason of `signal`, if it has aborted. An error that nothing awaits fails the attempt.
    */
   write(data: unknown): Promise<void> {
-    return this.#call('write()', async () => this.#fields.write?.(data));
+    const writes = (this.#writes ??= new ObservedCalls());
+    return writes.add(this.#call('write()', async () => this.#fields.write?.(data, writes)));
   }
 
   /**

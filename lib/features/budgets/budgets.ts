@@ -53,7 +53,7 @@ class Spending implements Feature {
 
   /** A call that its job has left behind must return its amount before the process exits. */
   async beforeStop(): Promise<void> {
-    await endsWithin(SHORT_RETRY_MS, this.#inFlight.ended());
+    if (this.#budgets.needsStateStore) await endsWithin(SHORT_RETRY_MS, this.#inFlight.ended());
   }
 
   async #spend(delivery: HeldDelivery, amount: number): Promise<Correction> {

@@ -153,7 +153,7 @@ export class OutputStore extends Records<Page> {
 
   /** The head stays for one more check, without its steps. A frozen worker may yet create a page, which nothing else would delete. */
   async #delete(id: string): Promise<void> {
-    await this.trim(id, 0);
     await this.#heads.update(id, (head) => head && { checkInMs: CHECK_MS.first, attempts: [] });
+    await this.trim(id, 0);
   }
 }

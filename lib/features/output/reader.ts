@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument, UnknownJobException } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
+import { runningJob } from '../../jobs/index.js';
 import { isOutage, SIGNAL } from '../../state/index.js';
 import {
   type ClassFilter,
@@ -41,7 +42,9 @@ export async function* readOutput(
     }
     for await (const page of followPages(store, id, Number(first), stop)) {
       let index = -1;
-      for (const { attempt, step, pieces } of store.segmentsOf(id, page)) {
+      for (const { attempt, step, secrets, pieces } of store.segmentsOf(id, page)) {
+        // A job may pass the pieces on. This stands for their secrets, so that its own output is hidden too.
+        if (secrets) runningJob()?.secrets.receive([`the secrets of ${id}`]);
         for (const data of pieces) {
           if ((index += 1) <= Number(lastSeen) && page.number === Number(first)) continue;
           stop.throwIfAborted();

@@ -4,6 +4,7 @@ import {
   LeaseLostException,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
+import type { ObservedCalls } from '../../internal/observed-promise.js';
 import { randomText } from '../../internal/random.js';
 import {
   type HeldDelivery,
@@ -36,7 +37,7 @@ export class OutputWriter {
   #storing: Promise<unknown> = Promise.resolve();
   #hurry: (() => void) | undefined;
   #storedAt = -Infinity;
-  /** Why pieces are missing through no fault of the job. The job must then not succeed. */
+  /** Why pieces are missing that the handler may not know of. The job must then not succeed. */
   #loss: unknown;
   /** Why no further page may be written. */
   #end: unknown;
@@ -45,20 +46,22 @@ export class OutputWriter {
     private readonly store: OutputStore,
     private readonly outages: Outages,
     private readonly delivery: HeldDelivery,
-  ) {
-    const { track, class: name } = delivery.job.body;
-    if (track !== undefined && !track.isTemporary) return;
-    throw new InvalidQueueArgumentException(
-      `write(): job ${name} is not tracked, so nothing could read its output. Add \`track: true\` to the job.`,
-    );
-  }
+    /** The process of an isolated job checks its own calls. */
+    private readonly calls?: ObservedCalls,
+  ) {}
 
   write(data: unknown): Promise<void> {
     const { delivery } = this;
+    const { track, class: name } = delivery.job.body;
+    if (track === undefined || track.isTemporary) {
+      throw new InvalidQueueArgumentException(
+        `write(): job ${name} is not tracked, so nothing could read its output. Add \`track: true\` to the job.`,
+      );
+    }
     const step = delivery.runningStep?.('write()');
     if (step) step.beforeEnd ??= () => this.flush();
-    // The handler may not await this call. But a cancelled job must still store its step, which may need an undo.
-    if (!(delivery.abortReason instanceof JobCancelledException)) this.#loss ??= delivery.abortReason;
+    // The handler may catch the error and return.
+    this.#noteLoss(delivery.abortReason);
     delivery.assertRunning('write()', step);
     const text = storedPiece(data);
     PROGRESS_AT.set(delivery, Date.now());
@@ -70,7 +73,13 @@ export class OutputWriter {
   /** Stores all pieces now. It rejects if any is missing. */
   async flush(): Promise<void> {
     await this.#lastWrite;
+    await this.calls?.assertNoneIgnored().catch((error: unknown) => this.#noteLoss(error));
     await this.#emptyBuffer();
+  }
+
+  /** A cancelled job must still store its step, which may need an undo. */
+  #noteLoss(error: unknown): void {
+    if (!(error instanceof JobCancelledException)) this.#loss ??= error;
   }
 
   /** Returns another verdict if the job would succeed without its whole output. */
@@ -79,8 +88,8 @@ export class OutputWriter {
     // A job that is delivered again starts over, so its pieces are not worth a long wait.
     await ('delaySeconds' in verdict ? endsWithin(SHORT_RETRY_MS, flushing) : flushing);
     this.#end ??= new InvalidQueueArgumentException('write(): the job has ended.');
-    if (!this.#loss || verdict.action !== 'succeed' || this.delivery.isCompleted) return undefined;
-    return this.delivery.interruption ?? { action: 'requeue', error: this.#loss, delaySeconds: 0 };
+    if (!this.#loss || verdict.action !== 'succeed') return undefined;
+    return this.delivery.interruption ?? this.delivery.verdictOn(this.#loss);
   }
 
   async #add(step: RunningStep | undefined, text: string): Promise<void> {
@@ -96,9 +105,10 @@ export class OutputWriter {
       );
     }
     if (buffer.length === 0) this.#scheduleStoring();
-    const segment = { attempt, step: step?.name, secrets: secretsMarkOf(this.delivery, step), pieces: [] };
+    const secrets = secretsMarkOf(this.delivery, step);
+    const segment = { attempt, step: step?.name || undefined, secrets, pieces: [] };
     const last = buffer.at(-1);
-    if (last?.attempt !== attempt || last.step !== segment.step || last.secrets !== segment.secrets)
+    if (last?.attempt !== attempt || last.step !== segment.step || last.secrets !== secrets)
       buffer.push(segment);
     buffer.at(-1)?.pieces.push(JSON.parse(text) as Segment['pieces'][number]);
     this.#bytes.all += bytes;
@@ -149,18 +159,19 @@ export class OutputWriter {
     this.#bytes.all = Math.max(this.#bytes.all, this.#newest?.bytes ?? 0);
     if (claimOf(delivery)?.owns((await store.tracker.records.read(delivery.job.id)).value)) return;
     delivery.abort(new LeaseLostException('Another worker has continued the output of this job.'));
-    throw delivery.abortReason;
+    throw delivery.signal.reason;
   }
 
   /** Sends a request only while the delivery has its lease. After an error, nothing more is stored. */
   #request<T>(send: () => Promise<T>): Promise<T> {
     const { delivery } = this;
     const sending = this.outages.retryOrInterrupt(delivery, async () => {
-      const isStale = (): boolean => isStaleDelivery(delivery) && !delivery.isCompleted;
       // After a stall, the worker soon renews the lease or reports its loss.
-      while (isStale() && !delivery.abortReason && !this.#end) await this.store.ticks.write.next();
+      while (isStaleDelivery(delivery) && !delivery.abortReason && !this.#end)
+        await this.store.ticks.write.next();
       if (this.#end) throw this.#end;
-      if (isStale() || delivery.abortReason instanceof LeaseLostException) throw delivery.abortReason;
+      if (isStaleDelivery(delivery) || delivery.abortReason instanceof LeaseLostException)
+        throw delivery.signal.reason;
       return send();
     });
     return sending.catch((error: unknown) => Promise.reject((this.#loss = this.#end = error)));

@@ -240,3 +240,10 @@ export function skipCompleted(log: WorkerLog): Feature {
     },
   };
 }
+
+export function cannotWriteAndComplete(): Error {
+  return new QueueConfigurationException(
+    'A job cannot call both write() and complete(), because a crash after the commit would lose its last pieces. Make its ' +
+      'writes to the database idempotent, or call complete() in a child job.',
+  );
+}

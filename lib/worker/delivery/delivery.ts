@@ -7,6 +7,7 @@ import {
   QueueServerException,
   StaleJobHandleException,
 } from '../../contract/index.js';
+import type { ObservedCalls } from '../../internal/observed-promise.js';
 import {
   type CompleteOptions,
   type Correction,
@@ -33,7 +34,7 @@ import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
-import { Completion } from './completion.js';
+import { cannotWriteAndComplete, Completion } from './completion.js';
 import { expiryOf, verdictOnExpiry } from './expiry.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
@@ -136,6 +137,7 @@ export class Delivery implements HeldDelivery {
   #pausedAt: number | null = null;
   /** The open calls of `withoutTimeout()`. */
   #waits = 0;
+  #hasWritten = false;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   readonly #reservedAt: number;
@@ -536,7 +538,7 @@ export class Delivery implements HeldDelivery {
   }
 
   assertRunning(call: string, step: RunningStep | undefined): void {
-    if (this.abortReason !== null) throw this.abortReason;
+    if (this.abortReason !== null) throw this.signal.reason;
     if (this.#state !== 'running' || step?.hasEnded)
       throw new InvalidQueueArgumentException(`${call}: the job or its step has ended. Await this call.`);
   }
@@ -585,6 +587,7 @@ export class Delivery implements HeldDelivery {
   }
 
   complete(options: CompleteOptions): Promise<void> {
+    if (this.#hasWritten) return Promise.reject(cannotWriteAndComplete());
     this.#completion ??= new Completion(this, this.#context);
     return this.#completion.complete(options);
   }
@@ -597,8 +600,10 @@ export class Delivery implements HeldDelivery {
     return (await this.#feature('spend')?.spend?.(this, amount)) as Correction;
   }
 
-  async write(data: unknown): Promise<void> {
-    return this.#feature('write')?.write?.(this, data);
+  async write(data: unknown, calls?: ObservedCalls): Promise<void> {
+    if (this.#completion !== null) throw cannotWriteAndComplete();
+    this.#hasWritten = true;
+    return this.#feature('write')?.write?.(this, data, calls);
   }
 
   onProgress(value: unknown): Promise<void> | undefined {

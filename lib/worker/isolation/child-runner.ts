@@ -2,6 +2,7 @@ import { AsyncLocalStorage, createHook, executionAsyncResource } from 'node:asyn
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import { JobReconstructionException, QueuedJob } from '../../contract/index.js';
 import { inCleanContext } from '../../internal/clean-context.js';
+import type { ObservedCalls } from '../../internal/observed-promise.js';
 import { recordMakers } from '../../internal/promise-maker.js';
 import {
   cannotComplete,
@@ -47,6 +48,7 @@ interface Run extends JobOwner {
   readonly log: WorkerLog;
   readonly controller: AbortController;
   readonly reports: ReportBuffer;
+  writes?: ObservedCalls;
   /** Only the first outcome counts. */
   end(outcome: RunOutcome): void;
 }
@@ -144,6 +146,7 @@ export class ChildRunner {
         const span = hooks.continueJob(job, request.carrier);
         return (returned = await hooks.within(span, job, () => scope.handle(instance)));
       });
+      if (run.writes) await run.writes.assertNoneIgnored();
       // The memory that a copy needs must not kill a job that has finished.
       guard.endJob();
       return outcomeOfResult(run, returned);
@@ -189,7 +192,10 @@ export class ChildRunner {
         const spent = await parent.call('spend', id, amount);
         return (actual) => parent.call('correct', id, spent, actual);
       },
-      write: (data) => parent.call('write', id, storedPiece(data)),
+      write: (data, calls) => {
+        run.writes = calls;
+        return parent.call('write', id, storedPiece(data));
+      },
       warn: (event, call, error) => log.job('warn', event, job, null, { call, ...fieldsOf(error, run) }),
       warnOfObservable: (warning) => log.observableIgnored(warning),
     });

@@ -98,7 +98,11 @@ export class IsolatedRun {
     const { pool, log } = this.#context;
     const { isFresh } = child;
     this.#throwIfAborted();
+    // Each run is a step without a name, so that its output is an attempt of its own, and its waits end with it.
+    const run = { name: '', isSensitive: false, hasEnded: false };
+    this.#delivery.runningStep = () => run;
     const outcome = await this.#send(child, carrier);
+    run.hasEnded = true;
     timeLimit?.pause();
     if (hasHandlerEnded(outcome)) return outcome;
 

@@ -87,6 +87,18 @@ it('hides what a sensitive step and the steps after it have written', async () =
   ]);
 });
 
+it('hides the output of a job that passes on output with a secret', async () => {
+  const site = await openSite();
+  const source = await site.run(writing([`Use ${SECRET}`]), new LabelledJob('a', SECRET));
+  await source.result();
+  site.handler = async (delivery) => {
+    for await (const { data } of source.output()) await delivery.write(data);
+  };
+  const relay = await site.push();
+  await relay.result();
+  expect((await site.admin.explain(relay.id)).job.output).toMatchObject([HIDDEN]);
+});
+
 it('says that it shows only the start of a long output', async () => {
   const [{ text }] = await shown(writing(Array(10).fill('x'.repeat(200_000))), new Chat('a'));
   expect([text.length < 1e6, text.at(-1)]).toEqual([true, ']']);

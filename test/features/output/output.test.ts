@@ -85,6 +85,71 @@ describe('write()', () => {
     expect((await dataOf(job)).map((data) => data === piece)).toEqual(Array(64).fill(true));
   });
 
+  it.each([
+    ['a job', new Chat('a'), (_, work) => work()],
+    ['a step', new Order('a'), ({ steps }, work) => steps.run('a', work)],
+  ])('does not let %s succeed that has ignored a rejected call', async (_, instance, within) => {
+    const { run } = await openSite();
+    const write = (delivery) =>
+      ['a', 'x'.repeat(300 * KIB), 'c'].forEach((each) => void delivery.write(each));
+    const job = await run((delivery) => within(delivery, () => write(delivery)), instance, {
+      maxAttempts: 1,
+    });
+    await expect(job.result()).rejects.toThrow('write()');
+  });
+
+  it('cannot be combined with complete(), in either order', async () => {
+    const site = await openSite();
+    const errors: string[] = [];
+    const attempt = (call) => call.catch(({ message }) => errors.push(message));
+    const first = await site.run(async (delivery, { label }: any) => {
+      if (label === 'a') await delivery.write('a');
+      await attempt(delivery.complete({ transaction: {} }));
+      if (label === 'b') await attempt(delivery.write('b'));
+    });
+    await first.result();
+    expect(errors).toEqual([expect.stringContaining('write()')]);
+    const second = await site.push(new Chat('b'), { maxAttempts: 1 });
+    expect(await dataOf(second)).toEqual([]);
+    expect(errors.at(-1)).toBe(errors[0]);
+  });
+
+  it('requeues a job whose channel to the broker was lost, without using an attempt', async () => {
+    const site = await openSite();
+    let channel = new AbortController();
+    const intercept = async (name, call) => {
+      const reply: any = await call();
+      if (name !== 'reserve') return reply;
+      const onChannel = (job) => ({ ...job, lost: channel.signal });
+      return Array.isArray(reply) ? reply.map(onChannel) : { ...reply, jobs: reply.jobs.map(onChannel) };
+    };
+    const first = channel;
+    site.handler = (delivery) => {
+      if (!first.signal.aborted) channel = new AbortController();
+      first.abort(new Error('Closed.'));
+      return delivery.write('a');
+    };
+    site.process({ intercept }).start();
+    const job = await site.push(undefined, { maxAttempts: 1, ...WITH_RECORDS });
+    await job.result();
+    expect(await dataOf(job)).toEqual(['a']);
+  });
+
+  it('does not run a job forever that outlasts a lease which is never renewed', async () => {
+    const site = await openSite();
+    let runs = 0;
+    site.handler = async (delivery) => {
+      runs += 1;
+      await sleep(3_300);
+      await codeOf(delivery.write('a'));
+    };
+    site.process().start({ renewLeases: false, concurrency: 1 });
+    const job = await site.push(undefined, { maxAttempts: 1 });
+    await passInSteps(60, 200);
+    expect(await job.status()).toMatchObject({ state: 'failed' });
+    expect(runs).toBeLessThan(10);
+  });
+
   it('waits while the buffer is full', async () => {
     const site = await openSite();
     const gate = deferred();

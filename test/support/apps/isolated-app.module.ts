@@ -168,6 +168,13 @@ const ACTS: Record<string, (delivery: JobDelivery, queue: Queue, secret: string)
     );
     return Promise.all(codes);
   },
+  writeAndIgnore: (delivery) => void delivery.write(new Map()),
+  mark: () => void kept.push(1),
+  writeAndCrashIfMarked: async (delivery) => {
+    await delivery.write('Hello ');
+    if (kept.length > 0) process.exit(1);
+    await delivery.write('world');
+  },
   spend: (delivery) => delivery.spend(100).then(() => delivery.attempts),
   complete: (delivery) => delivery.complete({ transaction: {} }),
   push: async (_, queue) =>

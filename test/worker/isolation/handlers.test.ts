@@ -127,6 +127,24 @@ describe('in a child', () => {
     await waitFor('the end of the wait', async () => (await waiters()) === 0);
   });
 
+  test('a rejected write() that nothing awaits fails the job', async () => {
+    expect(await shared.failureOf(new Heavy({ act: 'writeAndIgnore' }))).toMatchObject({
+      code: 'INVALID_QUEUE_ARGUMENT',
+    });
+  });
+
+  test('a second run in a new process is a new attempt of the output', RELEASE, async () => {
+    const { run, push } = await site();
+    await run(new Heavy({ act: 'mark' }));
+    const job = await push(new Heavy({ act: 'writeAndCrashIfMarked' }));
+    const pieces = await Array.fromAsync(job.output());
+    expect(pieces.map(({ position, ...piece }) => piece)).toEqual([
+      { attempt: 1, data: 'Hello ' },
+      { attempt: 2, data: 'Hello ' },
+      { attempt: 2, data: 'world' },
+    ]);
+  });
+
   test('a job pushes another', async () => {
     expect(await shared.run(new Heavy({ act: 'push' }))).toBe(shared.worker.pid);
   });
