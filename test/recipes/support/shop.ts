@@ -87,7 +87,7 @@ export class Shop {
 
   /**
    * Does what a recipe says. A `file:` block is written and a `diff` block is applied, each to the last path that the
-   * text before it names. An `sh` block is run, unless it needs a job's id.
+   * text before it names. An `sh` block is run, unless it needs a job's id or is marked `not run:`.
    */
   async follow(recipe: string): Promise<void> {
     const text = readFileSync(`docs/recipes/${recipe}.md`, 'utf8');
@@ -96,7 +96,8 @@ export class Shop {
       const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma|ya?ml)|Dockerfile)`/g).at(-1)!;
       if (marker.startsWith('file: ')) this.write(path, code);
       else if (language === 'diff') this.write(path, patched(this.read(path), code));
-      else if (language === 'sh' && !code.includes('<id>')) await this.#runBlock(code);
+      else if (language === 'sh' && !code.includes('<id>') && !marker.startsWith('not run: '))
+        await this.#runBlock(code);
     }
   }
 

@@ -10,27 +10,25 @@ import { Test } from '@nestjs/testing';
 import {
   connectQueue,
   defineJob,
+  FailJobException,
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
 } from '@kinetis/nestjs-queue';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
-import { advanceTime, drain, recordQueues, runJob } from '@kinetis/nestjs-queue/testing';
+import { drain, recordQueues } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { makeCertificate } from '../../../backends/security/support/certificates.js';
 import { scaleWorkers } from './scale-workers.js';
-import { SendWebhook } from './send-webhook.job.js';
 import { CatalogUploads, Files, ImportCatalog, Products } from './uploads.js';
 import { WebhookClient } from './webhook-client.js';
-import { limits } from './webhook-limits.js';
 
 async function appWith(...providers: Provider[]) {
   const builder = Test.createTestingModule({
     imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
     providers,
   });
-  recordQueues(builder, { limits });
+  recordQueues(builder);
   const app = await builder.compile();
   app.useLogger(false);
   onTestFinished(() => app.close());
@@ -87,14 +85,14 @@ test.for([
   expect(setReplicas).toHaveBeenCalledWith(replicas);
 });
 
-/** A server on this machine with a trusted certificate for `localhost`. Its first response is a 429. */
+/** A server on this machine with a trusted certificate for `localhost`. */
 async function startReceiver() {
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-recipes-'));
   const { cert, key } = makeCertificate(folder, 'receiver', ['DNS:localhost']);
   const received: unknown[] = [];
   const server = createServer({ cert, key }, (request, response) => {
     received.push(request.headers['idempotency-key']);
-    response.writeHead(received.length === 1 ? 429 : 204, { connection: 'close' }).end();
+    response.writeHead(204, { connection: 'close' }).end();
   }).listen(0, '127.0.0.1');
   globalAgent.options.ca = cert;
   onTestFinished(() => {
@@ -108,10 +106,9 @@ async function startReceiver() {
 
 test('a webhook to a private address fails permanently, however the URL spells it', async () => {
   const { port, received } = await startReceiver();
-  const app = await appWith(WebhookClient, ...provideJobs(SendWebhook));
   for (const start of ['https://localhost', 'https://127.0.0.1', 'https://2130706433', 'http://localhost']) {
-    const result = await runJob(app, new SendWebhook('acme', `${start}:${port}`, '{}'));
-    expect(result).toMatchObject({ outcome: 'failed' });
+    const posting = new WebhookClient().post(new URL(`${start}:${port}`), '{}', {});
+    await expect(posting).rejects.toThrow(FailJobException);
   }
   expect(received).toEqual([]);
 });
@@ -121,21 +118,11 @@ test('only public IPv4 addresses count as public', () => {
   expect(addresses.filter((address) => new WebhookClient().isPublic(address))).toEqual(['203.0.113.7']);
 });
 
-test('a 429 response pauses the webhooks of one tenant, and the job keeps its idempotency key', async () => {
+test('a webhook to a public address is sent with its headers, and returns the status', async () => {
   const { port, received } = await startReceiver();
-  const url = `https://localhost:${port}`;
-  const app = await appWith(WebhookClient, ...provideJobs(SendWebhook));
-  app.get(WebhookClient).isPublic = () => true;
-  const send = (tenant: string) => app.get(Queue).push(new SendWebhook(tenant, url, '{}'));
+  const client = Object.assign(new WebhookClient(), { isPublic: () => true });
+  const headers = { 'idempotency-key': 'first' };
 
-  const paused = await send('acme');
-  await drain(app);
-  const other = await send('globex');
-  await advanceTime(app, 30);
-  await drain(app);
-  expect(received).toEqual([paused, other]);
-
-  await advanceTime(app, 31);
-  expect(await drain(app)).toMatchObject([{ outcome: 'acked' }]);
-  expect(received).toEqual([paused, other, paused]);
+  expect(await client.post(new URL(`https://localhost:${port}`), '{}', { headers })).toBe(204);
+  expect(received).toEqual(['first']);
 });
