@@ -6,6 +6,7 @@ import { DASHBOARD_PATH } from './board/dashboard-login.js';
 import { isLocal } from './board/local-only.js';
 import { DatabaseModule } from './database/database.module.js';
 import { DemoModule } from './demo/demo.module.js';
+import { DraftsModule } from './drafts/drafts.module.js';
 import { DuplicatesModule } from './duplicates/duplicates.module.js';
 import { HealthModule } from './health/health.module.js';
 import { HomeController } from './home.controller.js';
@@ -35,6 +36,12 @@ const localUnlessPassword: CanActivate = {
             mail: { rate: { max: 10, perSeconds: 1 } },
             reports: { perGroup: { concurrency: 1 } },
             webhooks: { perGroup: { concurrency: 2 } },
+            // The budgets count the tokens of a language model.
+            drafts: {
+              concurrency: 50,
+              budget: { max: 90_000, perSeconds: 60 },
+              perGroup: { concurrency: 5, budget: { max: 20_000, perSeconds: 60 } },
+            },
           },
         }),
       },
@@ -50,6 +57,7 @@ const localUnlessPassword: CanActivate = {
     RegistrationsModule,
     ReportsModule,
     ImportsModule,
+    DraftsModule,
     DuplicatesModule,
     OrdersModule,
     StatisticsModule,

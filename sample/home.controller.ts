@@ -9,6 +9,8 @@ const PAGE = `${pageHead('Kinetis Queue sample')}
 <ul>
   <li><a href="reports">Reports</a>: follow the progress of one job, and cancel it.
   <li><a href="imports">Imports</a>: import registrations as a batch.
+  <li><a href="drafts">Drafts</a>: watch a mock of a language model write, and approve its text. The topic
+    <code>busy</code> gets a 429 response, and the reply to <code>flaky</code> breaks off once.
   <li><code>POST /registrations</code> with <code>name</code> and <code>email</code> stores a row and sends a welcome email.
   <li><code>POST /orders</code> with <code>item</code> starts an order that waits, even across a restart, for
     <code>POST /orders/&lt;job&gt;/approve</code> or <code>/reject</code>, or for that signal from the dashboard.

@@ -6,6 +6,8 @@ export interface SampleSettings {
   readonly reportsFile: string;
   /** How many milliseconds a report pauses for each day of its month. */
   readonly reportDayMs: number;
+  /** The URL of another mock of the language model, for tests. Without one, the sample starts its own. */
+  readonly modelUrl: string | null;
   /** Above this many waiting jobs on a queue, /health/backlog answers 503. */
   readonly backlogLimit: number;
   /** The password of the dashboard, which guards the other pages too. Without one, the sample serves only this machine. */
@@ -19,6 +21,7 @@ export function readSettings(environment: NodeJS.ProcessEnv = process.env): Samp
     outboxFile: environment['SAMPLE_OUTBOX_FILE'] ?? 'var/outbox.log',
     reportsFile: environment['SAMPLE_REPORTS_FILE'] ?? 'var/reports.log',
     reportDayMs: wholeNumber(environment, 'SAMPLE_REPORT_DAY_MS', 250, 60_000),
+    modelUrl: environment['SAMPLE_MODEL_URL'] || null,
     backlogLimit: wholeNumber(environment, 'SAMPLE_BACKLOG_LIMIT', 100),
     boardPassword: password(environment, 'SAMPLE_BOARD_PASSWORD'),
   };

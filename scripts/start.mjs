@@ -124,7 +124,7 @@ async function main() {
       'The worker',
       [
         'dist/worker.js',
-        '--queue=mail,reports,imports,duplicates,orders,statistics,webhooks:6,videos:2',
+        '--queue=mail,reports,imports,duplicates,orders,statistics,webhooks:6,videos:2,drafts:5',
         '--concurrency-per-queue=1',
       ],
       'inherit',
