@@ -157,7 +157,7 @@ test('after a crash, the import continues from its checkpoint and counts each ro
   expect(rows).toContainEqual({ email: '7@example.com', name: 'Kept' });
 });
 
-test('only the owner sees and cancels an import, which stops within a batch', async () => {
+test('only the owner sees and cancels an import, whose summary then matches the stored rows', async () => {
   const { url } = await shop.startWeb();
   const routes = routesOf(url, 'cancel');
   const blocker = await block('cancel', '2500@example.com');
@@ -177,5 +177,5 @@ test('only the owner sees and cancels an import, which stops within a batch', as
   const stored = (await routes.rows()).length;
   expect(state).toBe('cancelled');
   expect(stored).toBeLessThan(50_000);
-  expect(stored - summary.imported).toBeLessThanOrEqual(1_000);
+  expect(summary.imported).toBe(stored);
 });

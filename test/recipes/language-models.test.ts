@@ -104,7 +104,7 @@ test('only the owner reads and reviews a draft, and only once it is written', as
   expect(await ada.review(id, true)).toBe(409);
 });
 
-test('each 429 waits for Retry-After, and uses no attempt', async () => {
+test('a 429 waits for Retry-After and uses no attempt, a 503 is retried, and a 401 is not', async () => {
   const { model, as } = await start();
   const id = await as('ada').start('tea');
   let call = await model.nextCall();
@@ -115,7 +115,8 @@ test('each 429 waits for Retry-After, and uses no attempt', async () => {
     call = await model.nextCall();
     expect(Date.now()).toBeGreaterThanOrEqual(notBefore - 50);
   }
-  call.response.writeHead(401).end();
+  call.response.writeHead(503).end();
+  (await model.nextCall()).response.writeHead(401).end();
   expect(await as('ada').read(id)).toMatchObject([{ event: 'end', data: { state: 'failed' } }]);
 });
 

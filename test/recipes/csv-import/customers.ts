@@ -8,12 +8,19 @@ export class Customers implements OnApplicationShutdown {
   );
 
   /** Takes the names by email address, because one upsert cannot change a row twice. */
-  async upsert(owner: string, names: Map<string, string>): Promise<void> {
+  async save(importId: string, owner: string, names: Map<string, string>, summary: object): Promise<void> {
     await this.pool.query(
-      `insert into customers (owner, email, name) select $1, * from unnest($2::text[], $3::text[])
-       on conflict (owner, email) do update set name = excluded.name`,
-      [owner, [...names.keys()], [...names.values()]],
+      `with saved as (
+         insert into customers (owner, email, name) select $1, * from unnest($2::text[], $3::text[])
+         on conflict (owner, email) do update set name = excluded.name
+       )
+       insert into imports (id, summary) values ($4, $5) on conflict (id) do update set summary = excluded.summary`,
+      [owner, [...names.keys()], [...names.values()], importId, summary],
     );
+  }
+
+  async summaryOf(importId: string): Promise<object | undefined> {
+    return (await this.pool.query('select summary from imports where id = $1', [importId])).rows[0]?.summary;
   }
 
   onApplicationShutdown(): Promise<void> {

@@ -38,14 +38,13 @@ export class ImportCustomers {
     const names = new Map<string, string>();
     const save = async (bytes: number) => {
       step.signal.throwIfAborted();
-      await customers.upsert(this.owner, names);
-      names.clear();
       summary.percent = Math.floor((100 * bytes) / size);
-      await delivery.progress(summary);
+      await customers.save(delivery.id, this.owner, names, summary);
+      names.clear();
+      await delivery.progress(summary.percent); // The dashboard draws this as a bar.
       await step.checkpoint(summary);
     };
 
-    await delivery.progress(summary);
     for await (const next of readCustomers(this.path, summary.row)) {
       summary.row = next.row;
       if ('problem' in next) {

@@ -21,7 +21,10 @@ const MAX_BYTES = 2 ** 30;
 
 @Controller('imports')
 export class ImportsController {
-  constructor(private readonly queue: Queue) {}
+  constructor(
+    private readonly queue: Queue,
+    private readonly customers: Customers,
+  ) {}
 
   @Post()
   async upload(@UserId() owner: string, @Req() request: IncomingMessage): Promise<string> {
@@ -41,10 +44,10 @@ export class ImportsController {
 
   @Get(':id')
   async status(@UserId() owner: string, @Param('id') id: string) {
-    const { state, result, progress, error } = await this.find(id, owner);
+    const { state, error } = await this.find(id, owner);
     // Other errors may reveal details of your servers.
     const message = error?.name === 'FailJobException' ? error.message : undefined;
-    return { state, summary: result ?? progress, message };
+    return { state, summary: await this.customers.summaryOf(id), message };
   }
 
   @Delete(':id')
