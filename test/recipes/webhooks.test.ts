@@ -38,9 +38,11 @@ test('the three days hold for a backlog', async () => {
 async function start() {
   const { cert, key, certFile } = makeCertificate(shop.folder, 'receiver', ['DNS:localhost']);
   const received: { path: string; body: string; headers: IncomingHttpHeaders }[] = [];
-  const server = createServer({ cert, key }, async (request, response) => {
-    received.push({ path: request.url, body: await text(request), headers: request.headers });
-    response.writeHead(Number(request.url.slice(1)), { connection: 'close' }).end();
+  const server = createServer({ cert, key }, (request, response) => {
+    void text(request).then((body) => {
+      received.push({ path: request.url, body, headers: request.headers });
+      response.writeHead(Number(request.url.slice(1)), { connection: 'close' }).end();
+    });
   }).listen(0, '127.0.0.1');
   onTestFinished(() => void server.close());
   await once(server, 'listening');
