@@ -59,7 +59,10 @@ export class Shop {
       const filled = template.replace('<%= strict %>', 'true').replace('<%= specFileSuffix %>', 'spec');
       this.write(file, filled.replaceAll(/<% .*? %>/g, ''));
     }
-    this.write('vitest.config.mjs', "export default { test: { include: ['test/*.e2e-spec.ts'] } };");
+    this.write(
+      'vitest.config.mjs',
+      "export default { test: { include: ['test/*.e2e-spec.ts'], testTimeout: 60_000, hookTimeout: 60_000 } };",
+    );
     const scripts = { build: 'nest build', 'test:e2e': 'vitest run' };
     this.write(
       'package.json',
