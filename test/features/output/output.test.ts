@@ -276,7 +276,10 @@ describe('the attempt of a piece', () => {
   it('rises after a crash that has kept the pieces of a step from being stored', async () => {
     const site = await openSite();
     let isDead = false;
-    const intercept = (name, call, args) => ((isDead ||= isPageWrite(name, args)) ? never : call());
+    const intercept = (name, call, args) => {
+      isDead ||= isPageWrite(name, args);
+      return isDead ? never : call();
+    };
     site.handler = (delivery) => delivery.steps.run('draft', () => delivery.write('a'));
     void site.process({ intercept }).worker().processNext(1);
     const job = await site.push(new Order('a'));

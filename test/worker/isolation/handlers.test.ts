@@ -137,8 +137,7 @@ describe('in a child', () => {
     const { run, push } = await site();
     await run(new Heavy({ act: 'mark' }));
     const job = await push(new Heavy({ act: 'writeAndCrashIfMarked' }));
-    const pieces = await Array.fromAsync(job.output());
-    expect(pieces.map(({ position, ...piece }) => piece)).toEqual([
+    expect(await Array.fromAsync(job.output())).toMatchObject([
       { attempt: 1, data: 'Hello ' },
       { attempt: 2, data: 'Hello ' },
       { attempt: 2, data: 'world' },
