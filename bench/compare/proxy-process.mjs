@@ -44,7 +44,8 @@ const FIRST_MESSAGE = {
   },
 };
 
-let requests = 0;
+/** `bytes` counts both directions. */
+const traffic = { requests: 0, bytes: 0 };
 
 function counting() {
   let unread = Buffer.alloc(0);
@@ -53,7 +54,7 @@ function counting() {
     for (;;) {
       const [length, isRequest] = FIRST_MESSAGE[protocol](unread);
       if (!(length <= unread.length)) return;
-      if (isRequest) requests += 1;
+      if (isRequest) traffic.requests += 1;
       unread = unread.subarray(length);
     }
   };
@@ -74,7 +75,10 @@ function delaying(server) {
 const proxy = createServer({ noDelay: true }, (client) => {
   const server = connect({ host, port, noDelay: true });
   client.on('data', delayMs > 0 ? delaying(server) : (chunk) => server.write(chunk));
-  if (counts) client.on('data', counting());
+  if (counts) {
+    client.on('data', counting());
+    for (const socket of [client, server]) socket.on('data', ({ length }) => (traffic.bytes += length));
+  }
   server.pipe(client);
   // The last requests of a client may still be held.
   client.on('error', () => {}).on('close', () => setTimeout(() => server.destroy(), delayMs + 5));
@@ -82,6 +86,6 @@ const proxy = createServer({ noDelay: true }, (client) => {
 });
 proxy.listen(0, '127.0.0.1', () => process.send(proxy.address().port));
 process.on('message', (message) =>
-  message === 'end' ? proxy.close(() => process.exit()) : process.send(requests),
+  message === 'end' ? proxy.close(() => process.exit()) : process.send(traffic),
 );
 process.on('disconnect', () => process.exit());

@@ -18,12 +18,14 @@ export async function withProxy({ address }, { delayMs = 0, counts = delayMs ===
       if (key !== 'url' && key !== 'endpoint') return value;
       return Object.assign(new URL(value), { hostname: HOST, port }).href;
     };
+    const traffic = () => {
+      child.send('count');
+      return answer();
+    };
     return await use({
       reroute: (where) => JSON.parse(JSON.stringify(where), rerouted),
-      requests() {
-        child.send('count');
-        return answer();
-      },
+      traffic,
+      requests: async () => (await traffic()).requests,
     });
   } finally {
     // The proxy exits when its last connection has closed, or with this process.

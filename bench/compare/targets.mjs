@@ -7,7 +7,7 @@ const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
 export const atLeast = (bound) => ({ goal: `≥ ${bound}`, isMet: (value) => value >= bound });
 export const atMost = (bound) => ({ goal: `≤ ${bound}`, isMet: (value) => value <= bound });
 const above = (bound) => ({ goal: `> ${bound}`, isMet: (value) => value > bound });
-const below = (bound) => ({ goal: `< ${bound}`, isMet: (value) => value < bound });
+export const below = (bound) => ({ goal: `< ${bound}`, isMet: (value) => value < bound });
 
 export const ratios = (names, library, other, goal) =>
   names.map((name) => ({
