@@ -11,7 +11,7 @@ const streams = (count, perSecond, duration) => ({
   pieces: Math.ceil(perSecond * duration),
   gapMs: 1_000 / perSecond,
 });
-const WARM_UP = streams(20, 50, 1);
+const WARM_UP = streams(jobs, 50, 2);
 const LOAD = streams(jobs, 50, seconds);
 const DELAYED = {
   'one stream': streams(1, 50, seconds / 2),
@@ -32,7 +32,7 @@ const HEAP_NOISE_BYTES = 256 * 1_024;
 async function connect({ testbed, worker, reader }, proxies = []) {
   const where = await testbed.fresh({ kind: 'ours' });
   await Promise.all([worker, reader].map((child, n) => child.open({}, proxies[n]?.reroute(where) ?? where)));
-  await worker.ask('work', { concurrency: Math.max(jobs, WARM_UP.jobs) });
+  await worker.ask('work', { concurrency: jobs });
   await writeAndRead({ worker, reader }, WARM_UP);
   return { [Symbol.asyncDispose]: () => Promise.all([worker, reader].map((child) => child.ask('close'))) };
 }
