@@ -67,7 +67,7 @@ async function* delays(setup) {
 }
 
 /** The requests include the start and the end of each job and reader. */
-async function* requests(setup, proxies) {
+async function* manyStreams(setup, proxies) {
   const [{ read, written }, worker, reader] = await counting(proxies, () => writeAndRead(setup, LOAD));
   const writingSeconds = Math.max(...written.map(({ ms }) => ms)) / 1_000;
   yield [`${jobs} streams: requests per second, worker`, worker.requests / writingSeconds, below(100)];
@@ -107,7 +107,7 @@ async function* costs(setup, proxies) {
 
 async function* throughProxies(setup, proxies) {
   await using _ = await connect(setup, proxies);
-  yield* requests(setup, proxies);
+  yield* manyStreams(setup, proxies);
   yield* costs(setup, proxies);
 }
 
