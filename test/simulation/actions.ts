@@ -7,6 +7,7 @@ import { clock, HOST, moveTo, runIn, sleep } from './clock.js';
 import type { Cluster } from './cluster.js';
 import { eraseUntilGone, filterOf } from './erasure.js';
 import { type Action, broken, type Job, type Ledger } from './ledger.js';
+import { followOutput, readOutput } from './output.js';
 import { isTracked, type JobPlan, type PlannedEvent, SCHEDULE_RUNS, VOCABULARY } from './plan.js';
 import type { Servers } from './servers.js';
 
@@ -68,6 +69,7 @@ const ON_JOB = {
   },
   result: ({ handle, action }) =>
     handle.result({ timeoutSeconds: 0 }).catch((error) => ((action.message = error.message), error.name)),
+  output: ({ cluster, job, handle, action }) => readOutput(cluster.ledger, job, handle, action.event.options),
   reschedule: ({ admin, job, handle, usesHandle, promotes, seconds = 0 }) => {
     if (promotes) return admin.browse.promote('default', job.id);
     return usesHandle && isTracked(job.plan)
@@ -141,6 +143,7 @@ export class Actions {
     if (jobs?.length === 0 || (/pause|resume/.test(type) && ledger.isBroker)) return;
     if (type === 'erase')
       return void eraseUntilGone(ledger, event, (call, debtor) => this.#perform(call, debtor));
+    if (type === 'output') return void followOutput(ledger, event, (call) => this.#perform(call, job));
     if (type in RESUMES && type !== 'removeAll')
       runIn(HOST, (options?.seconds ?? 0) * 1_000 + 100, () => this.#resume(event, job));
     const earlier =
@@ -204,7 +207,7 @@ export class Actions {
     if (type === 'erase') runIn(HOST, 0, () => this.servers.findErased());
     for (const each of ledger.jobs)
       if (jobs ? each.push === action : ledger.concerns(action, each))
-        ledger.onMoment(each, type === 'result' ? type : 'reply');
+        ledger.onMoment(each, /^(result|output)$/.test(type) ? type : 'reply');
     const pushed = jobs?.[0].awaited && ledger.withId(action.reply[0]).find(({ plan }) => isTracked(plan));
     if (pushed) this.start({ type: 'result', by: event.by }, pushed);
   }

@@ -8,6 +8,8 @@ const REPEAT_MS = 2_000;
 /** Only the end of another job, or an operator, removes these obstacles. */
 const LASTING = ['needed', 'chained', 'undo-failed'];
 const LASTING_CALLS = 4;
+/** A page of a job's output. Exception: the head of the output, which has no piece, stays until its next check. */
+const PAGE = /"kind":"output","name":"(\w+):/;
 
 /** The BullMQ classes have no metadata, so their jobs have the tenant in their data. */
 export const filterOf = ({ isBullMq }: { isBullMq?: true }) =>
@@ -58,7 +60,7 @@ export async function findErased(ledger: Ledger, dump: () => Promise<string[]>, 
   if (!ledger.actions.some(isClean) || (request && erasableIn(request).length === 0)) return;
   const at = clock.now;
   for (const line of await dump())
-    for (const [job] of erasableIn(line).map((name) => ledger.named(name)))
+    for (const job of [...erasableIn(line).map((name) => ledger.named(name)[0]), ...ledger.withId(line.match(PAGE)?.[1])])
       if (job && goneAt(ledger, job.plan) <= at) ledger.traces.push({ job, at, line });
 }
 

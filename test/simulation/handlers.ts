@@ -10,8 +10,10 @@ import {
 } from '../../lib/index.js';
 import { clock, EPOCH, type Process, sleep } from './clock.js';
 import { broken, type Job, type Ledger, type Run } from './ledger.js';
+import { writePieces } from './output.js';
 import { type Code, isTracked, type StepPlan, STRANGER, VOCABULARY } from './plan.js';
 import { argumentsIn } from './secrets.js';
+import { spend } from './spending.js';
 
 /** Longer than any lease or timeout. */
 export const HANG_MS = 15_000;
@@ -101,6 +103,7 @@ export class Handlers {
     if (plan.hasProgress && this.ledger.isErasable(plan)) delivery.log(data.pin);
     this.#receive(delivery, data);
     if (delivery.scheduledAt) job.scheduledAt = delivery.scheduledAt.getTime() - EPOCH;
+    let run: Run | undefined;
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
     else if (plan.class === 'gains-steps' && version === 'new') {
       await delivery.steps.run('all', ({ signal }) => this.#run({ job, type: 'handler' }, plan, signal));
@@ -122,10 +125,10 @@ export class Handlers {
         job.progress = `${part} of run ${job.runs.length + 1}${this.#quote(job, delivery)}`;
         void delivery.progress(job.progress);
       }
-      await this.#run({ job, type: 'handler', attempt: delivery.attempts, delivery }, plan, delivery.signal);
+      run = await this.#run({ job, type: 'handler', attempt: delivery.attempts, delivery }, plan, delivery.signal);
       if (inputs) job.inputs = await inputs;
     }
-    return this.#result(job, delivery);
+    return this.#result(job, delivery, run);
   }
 
   async process({ id, data }, signal: AbortSignal) {
@@ -187,9 +190,9 @@ export class Handlers {
     return [...(this.#received.get(delivery) ?? [this.ledger.secretOf(job.plan)])].join(' and ');
   }
 
-  #result(job: Job, delivery?: JobDelivery) {
+  #result(job: Job, delivery?: JobDelivery, run?: Run) {
     const value = `result ${job.results.length + 1} of ${job}${this.#quote(job, delivery)}`;
-    if (clock.process.isAlive) job.results.push({ at: clock.now, value });
+    if (clock.process.isAlive) job.results.push({ at: clock.now, value, run });
     return value;
   }
 
@@ -253,7 +256,7 @@ export class Handlers {
     const { steps } = delivery;
     const { name, type, seconds, child } = step;
     if (type === 'run') {
-      const undo = step.undo && ((receipt, context) => this.#refund(job, step, receipt, context));
+      const undo = step.undo && ((receipt, context) => this.#refund({ job, step, delivery }, receipt, context));
       const added = step.added === 'declared' || (step.added && this.ledger.phase === 'repair');
       const call = { job, step, delivery, askedAt: clock.now };
       const options = { undo, added, sensitive: step.sensitive, ...step.retries };
@@ -316,7 +319,7 @@ export class Handlers {
       await checkpoint(position);
       this.ledger.tag('checkpoint', job);
     }
-    const outcome = await this.#run(
+    const finished = await this.#run(
       { ...call, type: 'step', idempotencyKey, calledAt, attempt },
       step,
       signal,
@@ -325,14 +328,15 @@ export class Handlers {
           charges.set(idempotencyKey, { run, finishedAt: Infinity, refundedAt: Infinity });
       },
     );
-    return Object.assign(outcome === 'bad-value' ? new Map() : {}, {
+    return Object.assign(finished.does === 'bad-value' ? new Map() : {}, {
       paid: idempotencyKey,
+      ...(finished.pieces && { run: this.ledger.runs.indexOf(finished) }),
       on: new Date(clock.now),
       secret: this.ledger.secret(`value of ${step.name}`, job.plan),
     });
   }
 
-  async #refund(job: Job, step: StepPlan, receipt, { signal, idempotencyKey, attempt }) {
+  async #refund({ job, step, delivery }: Partial<Run>, receipt, { signal, idempotencyKey, attempt }) {
     const charge = this.ledger.charges.get(receipt?.paid);
     const isTaken =
       this.ledger.charges.has(idempotencyKey) ||
@@ -344,9 +348,10 @@ export class Handlers {
         broken`wrong-undo: The undo of ${step.name} of ${job} gets a wrong value or key.`,
       );
     this.ledger.tag('undo', job);
+    const usesDelivery = step.undo.spends || step.undo.writes;
     const refund = () => (charge.refundedAt = Math.min(charge.refundedAt, clock.now));
     await this.#run(
-      { job, type: 'undo', step, idempotencyKey: receipt.paid, attempt },
+      { job, type: 'undo', step, idempotencyKey: receipt.paid, attempt, ...(usesDelivery && { delivery }) },
       step.undo,
       signal,
       refund,
@@ -391,7 +396,10 @@ export class Handlers {
     }
     if (does === 'crash') this.hit(process, 'kill');
     try {
+      const correct = code.spends && (await spend(ledger, run, fields.delivery));
+      if (code.writes) await writePieces(ledger, run, fields.delivery);
       await (does === 'hang' ? sleep(HANG_MS) : sleep(ms, ms > 1_000 ? signal : undefined));
+      if (correct) await correct();
       // The BullMQ classes count every error, as BullMQ does.
       if (process.hasLostPrograms && (fields.delivery || step) && !signal.aborted) {
         Object.assign(run, { abortedAt: clock.now, abortReason: 'stop signal' });
@@ -406,7 +414,7 @@ export class Handlers {
       if (does === 'fail') throw new FailJobException(error.message);
       if (does === 'defer') throw new DeferJobException(1);
       effect?.(run);
-      return does;
+      return run;
     } finally {
       signal.removeEventListener('abort', onAbort);
       run.endedAt = clock.now;

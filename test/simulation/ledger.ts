@@ -1,5 +1,5 @@
 // What happened in one run. The checks read nothing else. Times are milliseconds since the start, and Infinity means never.
-import type { JobDelivery } from '../../lib/index.js';
+import type { JobDelivery, OutputPiece } from '../../lib/index.js';
 import { clock, type Process } from './clock.js';
 import { type Code, type JobPlan, type Plan, type PlannedEvent, type StepPlan, TENANTS } from './plan.js';
 import { erasableMarker, MARKER } from './secrets.js';
@@ -79,6 +79,34 @@ export interface Run {
   quoted?: string;
   abortedAt: number;
   abortReason?: string;
+  /** What it has passed to `write()`. */
+  pieces?: { data: string; at: number }[];
+}
+
+/** One call of `spend()`. */
+export interface Spend {
+  run: Run;
+  amount: number;
+  at: number;
+  endedAt: number;
+  error?: Error;
+  /** A refund has a negative difference, and a surcharge a positive one. */
+  correction?: { difference: number; at: number; endedAt: number };
+}
+
+/** A piece of output, and when a reader got it. */
+export type Piece = OutputPiece<string> & { at: number };
+
+/** One call of `output()`. */
+export interface Reading {
+  job: Job;
+  process: Process;
+  after?: string;
+  at: number;
+  endedAt: number;
+  pieces: Piece[];
+  /** It is `ended` with its job, `left` if the reader has stopped, the name of an error about a deletion, or `threw`. */
+  end?: string;
 }
 
 /** What a call of `steps.run()` or `steps.job()` has given the handler, also in a replay. */
@@ -120,7 +148,7 @@ export class Job {
   /** When each process first made a request about it. */
   readonly processes = new Map<Process, number>();
   readonly runs: Run[] = [];
-  readonly results: { at: number; value: string }[] = [];
+  readonly results: { at: number; value: string; run?: Run }[] = [];
   /** Each change of its status, without the times at which it had none. */
   readonly statuses: { at: number; state: string; result: unknown; error: unknown }[] = [];
   /** The whole status when its state last changed. */
@@ -253,6 +281,8 @@ export class Ledger {
   readonly charges = new Map<string, Charge>();
   readonly faults: { type: string; process: Process; at: number; ms: number }[] = [];
   readonly pauses: Pause[] = [];
+  readonly spends: Spend[] = [];
+  readonly readings: Reading[] = [];
   /** Only the sweep lists them. */
   readonly requests: Request[] = [];
   readonly hits: Plan['hits'];

@@ -23,13 +23,15 @@ export const VOCABULARY = {
 /** What a random mix does not choose: the scenes, the course of lazy jobs, another application and encryption. */
 export const SCENE_VOCABULARY = {
   scenes: words(
-    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops lazyJobs erasure sweep',
+    'signals sagas families stalls keys duels bursts batches statuses schedules limits orderedGroups crashes secrets lateKeys blockedLoops lazyJobs erasure budgets outputs sweep',
   ),
   controls: words('throttle pauseGroup clearGroup setLimits suspend failure-hook'),
   batches: words('collector'),
   lazy: words(
     'lazy outcome outcome-removed stale-outcome late-record marked-waiting marked-reserved status history wipeHistory',
   ),
+  budgets: words('spend rejected-spend refund surcharge'),
+  output: words('write unawaited-write output resumed-output'),
   applications: words('postponed'),
   encryption: words('encrypted missing-key unmarked-worker from-chunk from-flow from-child from-result'),
 };
@@ -57,6 +59,10 @@ export interface Code {
   does?: string[];
   /** Every call kills its process after this long. */
   killsAfterMs?: number;
+  /** It first waits for this estimate, and corrects it after its work. */
+  spends?: { amount: number; actual?: number };
+  /** It writes pieces of output before its work. `padding` adds that many characters to each. */
+  writes?: { count: number; gapMs?: number; padding?: number; isUnawaited?: true };
 }
 
 export interface StepPlan extends Code {

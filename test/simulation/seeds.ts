@@ -1,4 +1,4 @@
-// Turns a seed into a plan. Even seeds are calm: they have much contention, but no fault.
+// Turns a seed into a plan. Most even seeds are calm: they have much contention, but no fault.
 import { crc32 } from 'node:zlib';
 import { drillPlan } from './drills/index.js';
 import { randomMix } from './generator.js';
@@ -11,6 +11,7 @@ import {
   encryptedScene,
   erasureScene,
   faultyScene,
+  generationScene,
   lazyScene,
 } from './scenes/index.js';
 import { STORIES, type Story } from './sweep/stories.js';
@@ -41,6 +42,7 @@ export const planOf = (seed: number) => withEncryption(scenarioOf(seed));
 
 function scenarioOf(seed: number): Plan {
   if (seed % 16 === 4) return drillPlan(seed, (seed - 4) / 16);
+  if (seed % 16 === 10) return generationScene(seed, (seed - 10) / 16);
   if (seed % 2 === 0) return calmScene(seed, seed / 2);
   if (seed % 32 === 19) return crashScene(seed, (seed - 19) / 32);
   if (seed % 32 === 3) return encryptedScene(seed, (seed - 3) / 32);

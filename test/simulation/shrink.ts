@@ -1,12 +1,12 @@
 import type { Plan } from './plan.js';
 
 const REQUIRED = new Set(
-  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds calls isCalm scene concurrency limits group queues'.split(
+  'seed settings leaseSeconds events type name options jobs child target job moment key id everySeconds calls isCalm scene concurrency limits group queues amount count'.split(
     ' ',
   ),
 );
 /** These would be invalid without one of their parts. */
-const WHOLE = new Set(['backoff', 'signals', 'debounce', 'rate', 'queues', 'ownSlots']);
+const WHOLE = new Set(['backoff', 'signals', 'debounce', 'rate', 'budget', 'queues', 'ownSlots']);
 const MAX_TRIES = 600;
 
 /** Removes list entries and optional fields from a plan, the outermost first, for as long as it still fails. */

@@ -15,6 +15,7 @@ import { DRILLS } from './drills/index.js';
 import { HANG_MS } from './handlers.js';
 import { broken, type Job, Ledger, SHUTDOWN_MS } from './ledger.js';
 import { Observer } from './observer.js';
+import { readAllOutput } from './output.js';
 import type { Plan, PlannedEvent } from './plan.js';
 import { Servers } from './servers.js';
 
@@ -65,6 +66,14 @@ function isListedAfterItsUndos(ledger: Ledger, job: Job) {
   const hasEndedSoon = ({ process }: Job['deliveries'][0]) =>
     process.killedAt >= at && process.killedAt <= at + SHUTDOWN_MS;
   return ledger.had(job, /^retryUndos$/, job.push.at, at) && job.deliveries.some(hasEndedSoon);
+}
+
+/** Exception: a page that arrives after the whole output of its job was deleted stays. */
+function mayHaveLatePage(ledger: Ledger, job: Job) {
+  const retentionMs = ledger.settings.history?.maxAgeSeconds * 1_000;
+  return job.runs.some(
+    ({ pieces, process, at }) => pieces && ledger.wasHeldUp(process, at, Infinity, retentionMs),
+  );
 }
 
 class Simulation {
@@ -209,6 +218,7 @@ class Simulation {
       }
       await sleep(2_000);
     }
+    await readAllOutput(ledger, this.#observer.client);
     checkAll(ledger);
     if ((await this.#observer.backlog()) > 0)
       ledger.report(broken`stranded: The queues of ${ledger.jobs} do not become empty.`);
@@ -320,6 +330,7 @@ class Simulation {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
         // Exception: as in BullMQ, a job stays unless its options remove it.
         if (jobs.some((job) => job.isBullMq)) continue;
+        if (kind === 'output' && jobs.some((job) => mayHaveLatePage(ledger, job))) continue;
         // The Worker that has just started reports itself and its queue.
         if (name === 'bullmq-queues' || kind === 'bullmq-worker') continue;
         // Exception: nobody knows that a broker has deleted a job, so its records and those of its batch stay longer.

@@ -3,6 +3,7 @@ import { erasedJobsAreGone, erasuresEnd } from '../erasure.js';
 import type { Ledger } from '../ledger.js';
 import { attemptsAreExact } from './attempts.js';
 import { batchStatesAreExact, dependentsWait } from './batch-states.js';
+import { budgetsHold } from './budgets.js';
 import { completedJobsRunAgain, treesAreWhole } from './bullmq.js';
 import { badJobsFailAlone } from './crashes.js';
 import { backlogsShrink, burstsAreExact, burstsJoinLiveJobs } from './debounce.js';
@@ -12,6 +13,7 @@ import { duplicatesHaveHolders, keysAreExact, keysHaveOneOwner, lastPushesRun } 
 import { cancelledJobsRest, readsAreTrue } from './lazy-jobs.js';
 import { groupsKeepOrder, limitsHold, pausesHold } from './limits.js';
 import { limitsLetJobsStart, progressIsPrompt, repairsArePrompt } from './promptness.js';
+import { outputIsPrompt, outputIsTrue } from './output.js';
 import { workersKeepOwnJobs } from './own-jobs.js';
 import { callsReturn, repliesAreTrue, retriesNameParents } from './replies.js';
 import { dueTimesAreExact, schedulesFire } from './schedules.js';
@@ -42,6 +44,8 @@ export const GUARANTEES = {
     'ran-again taken-back too-many-attempts outcome-changed wrong-result wrong-event wrong-count count-went-back wrong-batch batch-failed wrong-callback wrong-order wrong-attempt wrong-status wrong-error error-fields-lost wrong-due-time wrong-options status-doubled wrong-history',
   'Storage is bounded': 'kept-too-long kept-forever dropped-too-soon status-revived',
   'Limits hold': 'over-concurrency over-rate overtaken hook-overtaken retry-overtaken retry-unlimited',
+  'Budgets hold': 'over-budget budget-unused spend-overtaken wait-timed-out',
+  'Output is exact': 'wrong-piece readers-disagree attempt-fell output-cut',
   'A bad job fails alone': 'neighbour-failed culprit-not-stopped',
   'Secrets are encrypted': 'secret-stored secret-logged',
   'Erased means gone': 'erased-data-stored erased-job-runs',
@@ -73,6 +77,8 @@ const SAFETY = [
   burstsJoinLiveJobs,
   limitsHold,
   pausesHold,
+  budgetsHold,
+  outputIsTrue,
   badJobsFailAlone,
   workersKeepOwnJobs,
   repairsArePrompt,
@@ -99,6 +105,7 @@ const STRICT = [
   retriesKeepOrder,
   progressIsPrompt,
   limitsLetJobsStart,
+  outputIsPrompt,
 ];
 
 export const isUnfinished = (ledger: Ledger) => LIVENESS.some((check) => !check(ledger).next().done);

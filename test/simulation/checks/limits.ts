@@ -44,7 +44,9 @@ function* concurrencyHolds(ledger: Ledger, runs: Run[], { concurrency = Infinity
   for (const { at } of runs) {
     // Exception: a worker that is held up can outlast its lease.
     const running = runs.filter((run) => run.at <= at && run.endedAt > at && !ledger.isAbandoned(run, at));
-    if (running.length > concurrency)
+    // Parallel steps share the slot of their delivery.
+    const slots = new Set(running.map(({ job, deliveredAt }) => `${job} ${deliveredAt}`));
+    if (slots.size > concurrency)
       yield broken`over-concurrency: ${running.map(({ job }) => job)} run at the same time.`;
   }
 }

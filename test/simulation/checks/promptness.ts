@@ -99,11 +99,14 @@ export function* progressIsPrompt(ledger: Ledger) {
     );
     if (late) yield broken`not-prompt: ${job} goes on at ${late} ms, long after it could have.`;
   }
-  for (const { type, job, event, at, endedAt, hasThrown } of ledger.actions) {
+  for (const { type, job, event, at, endedAt, reply, hasThrown } of ledger.actions) {
     // The caller of an open batch pauses before it adds jobs, and again before it seals the batch.
     const pausedMs = 2 * (event.options?.openMs ?? 0);
+    // A reader also waits for the handler and the undos of a cancelled job.
+    const ends = type === 'output' ? endsOf(job).filter((end) => end <= endedAt) : [];
+    if (type === 'output' && reply === 'left') continue;
     const dueAt =
-      type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : at + pausedMs;
+      type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : Math.max(at + pausedMs, ...ends);
     if (!hasThrown && endedAt < Infinity && endedAt > dueAt + PROMPT_MS)
       yield broken`not-prompt: ${type}(${job ?? ''}) returns late.`;
   }

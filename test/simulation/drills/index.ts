@@ -5,6 +5,7 @@ import { calendars } from './calendars.js';
 import { clashes } from './clashes.js';
 import { crowds } from './crowds.js';
 import { blockers, deploys, namesakes } from './deploys.js';
+import { generations } from './generations.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
 import { changingRows, completions, inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
@@ -31,6 +32,7 @@ export const DRILLS = {
   crowds,
   streams,
   completions,
+  generations,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */

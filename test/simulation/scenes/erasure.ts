@@ -111,4 +111,11 @@ export function erasure(scene: Scene) {
     const { when } = scene.near(job, 'delivery start end end settlement write');
     if (scene.chance(hasFaults ? 0.25 : 0)) scene.add('fault', { when, faults: faults(3) });
   }
+  for (const job of scene.jobs.filter(({ steps, options }) => steps || options.track)) {
+    if (!scene.chance(0.5)) continue;
+    const code = job.steps?.at(scene.pick([0, -1])) ?? job;
+    code.writes = { count: scene.integer(1, 4), gapMs: scene.pick([undefined, 60, 600]) };
+    if (scene.chance(0.4))
+      scene.add('output', { ...scene.near(job, 'start'), by: `reader-${job.name}`, target: job.name });
+  }
 }

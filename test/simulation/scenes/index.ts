@@ -2,6 +2,7 @@ import { VOCABULARY, words } from '../plan.js';
 import { blockedLoops } from './blocked-loops.js';
 import { crashes } from './crashes.js';
 import { erasure } from './erasure.js';
+import { budgets, generationFaults, gracefulStops, outputs } from './generations.js';
 import { batches, schedules, statuses } from './groups.js';
 import { bursts, duels, keys } from './keys.js';
 import { lazyJobs, lazyFaults } from './lazy-jobs.js';
@@ -56,6 +57,17 @@ export function lazyScene(seed: number, turn: number) {
   const scene = play([lazyJobs], seed, 0);
   if (turn % 3 === 0) scene.settings.isCalm = true;
   else lazyFaults(scene);
+  return { seed, settings: scene.settings, events: scene.events };
+}
+
+/** A third have no faults. In a quarter of the other scenes with budgets, workers only stop. */
+export function generationScene(seed: number, turn: number) {
+  const scene = play([budgets, outputs], seed, turn);
+  // Each round has both scenes on all profiles.
+  const round = Math.floor(turn / 6);
+  if (round % 3 === 1) scene.settings.isCalm = true;
+  else if (scene.settings.scene === 'budgets' && round % 6 === 2) gracefulStops(scene);
+  else generationFaults(scene);
   return { seed, settings: scene.settings, events: scene.events };
 }
 

@@ -7,6 +7,7 @@ import { Batch, BatchList } from '../../../lib/features/batches/batch.js';
 import { StepsAdmin } from '../../../lib/features/steps/steps-admin.js';
 import { JobHistory } from '../../../lib/features/tracking/job-history.js';
 import { TrackedJob } from '../../../lib/features/tracking/tracked-job.js';
+import { JobDelivery } from '../../../lib/jobs/index.js';
 import { Timers } from '../../../lib/state/timers.js';
 import { clock } from '../clock.js';
 import type { Ledger, Request } from '../ledger.js';
@@ -28,6 +29,11 @@ const CLASSES = {
   JobBrowser: [JobBrowser, 'list find'],
   JobHistory: [JobHistory, 'list counts'],
   TrackedJob: [TrackedJob, 'status details watch steps'],
+  JobDelivery: [
+    JobDelivery,
+    // Only SQL has `complete()`, no rule reads `extend()`, and `pauseGroup()` has the requests of `pauseQueue()`.
+    'results complete extend pauseGroup',
+  ],
   Batch: [Batch, 'status wait watch failed results'],
   BatchList: [BatchList, 'list nodes counts'],
   StepsAdmin: [StepsAdmin, 'waiting count owing'],

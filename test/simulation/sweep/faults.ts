@@ -20,6 +20,7 @@ const changes = (request: Request) => request.isWrite || request.isFetch;
 const movesJobs = (request: Request) => request.isWrite && !/^(write|commit)$/.test(request.action);
 const createsLazyStatus = ({ text }: Request) =>
   [...text.matchAll(/"name":"(\w+)","ifVersion":null/g)].some(([, name]) => mayBeLazy(name));
+const createsOutput = ({ text }: Request) => /("output","name":"|kinetis:output:)[\w:]+","ifVersion":null/.test(text);
 
 export const FAULTS: Record<string, Kind> = {
   refuse: { fault: { type: 'refuse' }, fits: ({ isFetch }) => !isFetch },
@@ -36,7 +37,7 @@ export const FAULTS: Record<string, Kind> = {
   // A record's version stops any other late write.
   'late-request': {
     fault: { type: 'late-request', ms: STALL_MS },
-    fits: (each) => movesJobs(each) || createsLazyStatus(each),
+    fits: (each) => movesJobs(each) || createsLazyStatus(each) || createsOutput(each),
   },
   outage: {
     fault: { type: 'refuse', forMs: OUTAGE_MS },

@@ -2,7 +2,7 @@
 import type { Request } from '../ledger.js';
 import type { Story } from './stories.js';
 
-const FEATURES = /kinetis:(key|batch|debounce|steps)\b|steps-child|"schedule"|bullmq|erasure/g;
+const FEATURES = /kinetis:(key|batch|debounce|steps|output)\b|steps-child|"schedule"|bullmq|erasure|budget/g;
 const STAGES = /kinetis:[a-z-]+|"state":"\w+"|"put":null|"keptMs"|"marks":\[\{|"lazy"/g;
 
 const partsOf = (text: string, pattern: RegExp) => [...new Set(text.match(pattern))].sort().join();

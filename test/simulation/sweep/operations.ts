@@ -59,6 +59,11 @@ export const OPERATIONS: Record<string, Operation> = {
   readStatus: call('status', { times: 12 }),
   listHistory: call('history'),
   awaitResult: call('result'),
+  read: call('output'),
+  /** The reader continues in another process. */
+  readInParts: call('output', { limit: 2 }),
+  /** The retention has ended by then, and a timer has deleted the output. */
+  readLate: () => ({ type: 'output', target: 'job', options: {}, afterMs: 6_000 }),
   clearHistory: call('wipeHistory'),
 
   retry: call('retry'),

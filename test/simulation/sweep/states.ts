@@ -485,6 +485,44 @@ const LIMITS: Record<string, State> = {
   },
 };
 
+const WRITES = { writes: { count: 3, gapMs: 600 } };
+const WRITES_TWO = { writes: { count: 2, gapMs: 100 } };
+const BUDGET = { concurrency: 3, budget: { max: 10, perSeconds: 2 } };
+const spends = (amount: number, actual?: number) => ({ spends: { amount, actual } });
+
+const GENERATIONS: Record<string, State> = {
+  writing: { work: push(job(TRACK, WRITES)), is: 'running', operations: 'run+readInParts cancel+read erase' },
+  writingSteps: {
+    work: push(withSteps([{ ...RUN, ...WRITES_TWO, ...THROWS, retries: { maxAttempts: 2, backoff: 1 } }])),
+    operations: 'run+read',
+  },
+  failedWithOutput: {
+    work: push(job(TRACK, { ...WRITES_TWO, ...FAILS })),
+    is: 'failed',
+    operations: 'retry+read forget',
+  },
+  expiringOutput: { work: push(job(TRACK, WRITES_TWO)), settings: SHORT_HISTORY, operations: 'run+readLate' },
+  /** The refund of the first job lets the second one go on, which then uses more than its estimate. */
+  spending: {
+    work: many('pushMany', [
+      named('first', job({}, { ...spends(10, 2), ms: 300 })),
+      named('second', job({}, spends(10, 12))),
+      job(TRACK, spends(10)),
+    ]),
+    settings: { limits: BUDGET },
+    is: 'running',
+    operations: 'run cancel deploy',
+  },
+  /** Its second step has the amount of its group, and waits for that of the queue. */
+  spendingSteps: {
+    work: push(withSteps([{ ...RUN, ...spends(10) }, { ...RUN, ...spends(10, 5) }], GROUP)),
+    settings: { limits: { ...BUDGET, perGroup: { ...BUDGET, budget: { max: 20, perSeconds: 8 } } } },
+    needsGroups: true,
+    is: 'running',
+    operations: 'run+cancel',
+  },
+};
+
 const tree = (first: JobPlan, parent = {}) =>
   many(
     'add',
@@ -561,5 +599,6 @@ export const STATES = {
   ...BATCHES,
   ...SCHEDULES,
   ...LIMITS,
+  ...GENERATIONS,
   ...BULLMQ,
 };

@@ -1,0 +1,73 @@
+// What an operator sees of budgets and output, and the calls that both reject.
+import { defineJob, type JobDelivery } from '../../../lib/index.js';
+import { sleep } from '../clock.js';
+import { collect, type Drill } from './drill.js';
+
+/** The job writes `pieces`, and then waits for `amount`. */
+const Prompt = defineJob<{ pieces?: unknown[]; amount?: number; apiKey?: string }>('prompt', {
+  sensitive: ['apiKey'],
+});
+const BUDGET = { concurrency: 5, budget: { max: 100, perSeconds: 10 } };
+const API_KEY = 'a-secret-api-key';
+
+async function prompt({ data: { pieces = [], amount } }, delivery: JobDelivery) {
+  try {
+    for (const piece of pieces) await delivery.write(piece);
+    if (amount !== undefined) await delivery.spend(amount);
+    return 'done';
+  } catch (error) {
+    return error.name;
+  }
+}
+
+export async function generations(drill: Drill) {
+  const { settings, isBroker } = drill.ledger;
+  settings.limits = { ...BUDGET, perGroup: isBroker ? undefined : BUDGET };
+  const client = await drill.connect();
+  const { queue, admin } = client;
+  client.handle(Prompt, prompt);
+  await drill.worker({ handlers: [[Prompt, prompt]], queues: ['default', 'unlimited'] });
+  const push = (data, options = {}) => queue.push(new Prompt(data), { track: true, ...options });
+  const resultOf = async (data, options?) => queue.job(await push(data, options)).result();
+  const explain = async (id: string) => (await admin.explain(id)).job;
+
+  const INVALID = 'InvalidQueueArgumentException';
+  drill.expect('An amount above the budget', await resultOf({ amount: 101 }), INVALID);
+  drill.expect('A negative amount', await resultOf({ amount: -1 }), INVALID);
+  drill.expect('A queue without a budget', await resultOf({ amount: 1 }, { queue: 'unlimited' }), INVALID);
+
+  const group = isBroker ? undefined : 'x';
+  await resultOf({ amount: 100 }, { group });
+  const first = await push({ amount: 80, pieces: ['Hel', 'lo', { done: true }] }, { group });
+  await sleep(1_000);
+  const second = await push(
+    { amount: 20, apiKey: API_KEY, pieces: [`Key ${API_KEY.slice(0, 7)}`, `${API_KEY.slice(7)}.`] },
+    { group },
+  );
+  await sleep(1_000);
+  const { budgetWaits } = await admin.limits('default');
+  drill.expect(
+    'The jobs that wait for a budget',
+    budgetWaits.map((wait) => [wait.group, wait.jobIds]),
+    [[group ?? null, [first, second]]],
+  );
+  const { reasons, output } = await explain(first);
+  drill.expect(
+    'The reasons of a waiting job',
+    reasons.map(({ code }) => code),
+    ['budget'],
+  );
+  const shown = (...data: unknown[]) => ({ parts: [{ step: null, attempt: 1, data }], note: null });
+  drill.expect('The shown output', output, shown('Hello', { done: true }));
+  drill.expect('A secret that spans pieces', (await explain(second)).output, shown('Key [redacted].'));
+
+  const pieces = await collect(queue.job(second).output());
+  drill.expect('The exact output', pieces.map(({ data }) => data).join(''), `Key ${API_KEY}.`);
+  await queue.job(second).result();
+  drill.expect('The output after its secrets have gone', (await explain(second)).output.parts, []);
+  const after = pieces[0].position;
+  await drill.expectError('The position of another job', () => collect(queue.job(first).output({ after })));
+
+  await admin.history.clear({ queue: 'default', state: 'succeeded' });
+  await drill.expectError('Deleted output', () => collect(queue.job(second).output()), 'UnknownJobException');
+}
