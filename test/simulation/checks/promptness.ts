@@ -137,7 +137,8 @@ export function* limitsLetJobsStart(ledger: Ledger) {
   ];
   for (const run of ledger.runs) {
     const { job, at } = run;
-    const last = job.runs[job.runs.indexOf(run) - 1];
+    // A step follows the slowest of the parallel steps before it.
+    const last = job.runs.slice(0, job.runs.indexOf(run)).toSorted((a, b) => a.endedAt - b.endedAt).at(-1);
     if (!causes.some((cause) => cause <= at && at <= cause + PROMPT_MS))
       yield broken`not-prompt: ${job} starts at ${at} ms, long after the limits allowed it.`;
     if (run.type === 'step' && last?.outcome === 'ok' && !runBefore(run) && at > last.endedAt + MOMENT_MS / 2)

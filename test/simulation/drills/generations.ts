@@ -7,7 +7,7 @@ import { collect, type Drill } from './drill.js';
 const Prompt = defineJob<{ pieces?: unknown[]; amount?: number; apiKey?: string }>('prompt', {
   sensitive: ['apiKey'],
 });
-const BUDGET = { concurrency: 5, budget: { max: 100, perSeconds: 10 } };
+const BUDGET = { concurrency: 5, budget: { max: 100, perSeconds: 20 } };
 const API_KEY = 'a-secret-api-key';
 
 async function prompt({ data: { pieces = [], amount } }, delivery: JobDelivery) {
@@ -27,7 +27,8 @@ export async function generations(drill: Drill) {
   const { queue, admin } = client;
   client.handle(Prompt, prompt);
   await drill.worker({ handlers: [[Prompt, prompt]], queues: ['default', 'unlimited'] });
-  const push = (data, options = {}) => queue.push(new Prompt(data), { track: true, ...options });
+  // A display needs the arguments to know the secrets, and a broker does not show those of a running job.
+  const push = (data, options = {}) => queue.push(new Prompt(data), { track: { args: true }, ...options });
   const resultOf = async (data, options?) => queue.job(await push(data, options)).result();
   const explain = async (id: string) => (await admin.explain(id)).job;
 
@@ -39,18 +40,15 @@ export async function generations(drill: Drill) {
   const group = isBroker ? undefined : 'x';
   await resultOf({ amount: 100 }, { group });
   const first = await push({ amount: 80, pieces: ['Hel', 'lo', { done: true }] }, { group });
-  await sleep(1_000);
+  const waits = async () => (await admin.limits('default')).budgetWaits.map((each) => [each.group, each.jobIds]);
+  await drill.expectSoon('The first job that waits', waits, [[group ?? null, [first]]]);
   const second = await push(
     { amount: 20, apiKey: API_KEY, pieces: [`Key ${API_KEY.slice(0, 7)}`, `${API_KEY.slice(7)}.`] },
     { group },
   );
-  await sleep(1_000);
-  const { budgetWaits } = await admin.limits('default');
-  drill.expect(
-    'The jobs that wait for a budget',
-    budgetWaits.map((wait) => [wait.group, wait.jobIds]),
-    [[group ?? null, [first, second]]],
-  );
+  await drill.expectSoon('The jobs that wait', waits, [[group ?? null, [first, second]]]);
+  // The pieces are buffered for a moment.
+  await sleep(200);
   const { reasons, output } = await explain(first);
   drill.expect(
     'The reasons of a waiting job',
@@ -63,8 +61,9 @@ export async function generations(drill: Drill) {
 
   const pieces = await collect(queue.job(second).output());
   drill.expect('The exact output', pieces.map(({ data }) => data).join(''), `Key ${API_KEY}.`);
-  await queue.job(second).result();
-  drill.expect('The output after its secrets have gone', (await explain(second)).output.parts, []);
+  const third = await push({ apiKey: API_KEY, pieces: [API_KEY] }, { track: true });
+  await queue.job(third).result();
+  drill.expect('The output of a job whose secrets have gone', (await explain(third)).output.parts, []);
   const after = pieces[0].position;
   await drill.expectError('The position of another job', () => collect(queue.job(first).output({ after })));
 
