@@ -8,8 +8,8 @@ const REPEAT_MS = 2_000;
 /** Only the end of another job, or an operator, removes these obstacles. */
 const LASTING = ['needed', 'chained', 'undo-failed'];
 const LASTING_CALLS = 4;
-/** A page of a job's output. Exception: the head of the output, which has no piece, stays until its next check. */
-const PAGE = /"kind":"output","name":"(\w+):/;
+/** A page or the head of a job's output. Exception: an empty head stays for ten minutes, to delete a page that arrives late. */
+const OUTPUT = /(?:"kind":"output","name":"|"name":"kinetis:output:(?!.*"attempts":\[\]))(\w+)/;
 
 /** The BullMQ classes have no metadata, so their jobs have the tenant in their data. */
 export const filterOf = ({ isBullMq }: { isBullMq?: true }) =>
@@ -60,7 +60,10 @@ export async function findErased(ledger: Ledger, dump: () => Promise<string[]>, 
   if (!ledger.actions.some(isClean) || (request && erasableIn(request).length === 0)) return;
   const at = clock.now;
   for (const line of await dump())
-    for (const job of [...erasableIn(line).map((name) => ledger.named(name)[0]), ...ledger.withId(line.match(PAGE)?.[1])])
+    for (const job of [
+      ...erasableIn(line).map((name) => ledger.named(name)[0]),
+      ...ledger.withId(line.match(OUTPUT)?.[1]),
+    ])
       if (job && goneAt(ledger, job.plan) <= at) ledger.traces.push({ job, at, line });
 }
 
@@ -81,12 +84,17 @@ function mayComeLate(ledger: Ledger, job: Job, time: number) {
 const isErrorOfParent = (ledger: Ledger, job: Job, line: string) =>
   !ledger.isErasable(job.root.plan) && line.includes('StepFailedException');
 
+/** Exception: after a fault, the head of a job's output can keep the names of its steps until its next check. It has no piece. */
+const isHeadAfterFault = ({ faults }: Ledger, line: string) =>
+  faults.length > 0 && line.includes('"name":"kinetis:output:');
+
 export function* erasedJobsAreGone(ledger: Ledger) {
   for (const { job, at, line } of ledger.traces)
     if (
       goneAt(ledger, job.plan) <= at &&
       !mayComeLate(ledger, job, at) &&
-      !isErrorOfParent(ledger, job, line)
+      !isErrorOfParent(ledger, job, line) &&
+      !isHeadAfterFault(ledger, line)
     )
       yield broken`erased-data-stored: At ${at} ms, a server has data of the erased ${job}: ${line.slice(0, 400)}`;
   for (const { job, at } of ledger.actions.some(isClean) ? ledger.runs : [])

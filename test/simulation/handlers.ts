@@ -125,7 +125,11 @@ export class Handlers {
         job.progress = `${part} of run ${job.runs.length + 1}${this.#quote(job, delivery)}`;
         void delivery.progress(job.progress);
       }
-      run = await this.#run({ job, type: 'handler', attempt: delivery.attempts, delivery }, plan, delivery.signal);
+      run = await this.#run(
+        { job, type: 'handler', attempt: delivery.attempts, delivery },
+        plan,
+        delivery.signal,
+      );
       if (inputs) job.inputs = await inputs;
     }
     return this.#result(job, delivery, run);
@@ -256,7 +260,8 @@ export class Handlers {
     const { steps } = delivery;
     const { name, type, seconds, child } = step;
     if (type === 'run') {
-      const undo = step.undo && ((receipt, context) => this.#refund({ job, step, delivery }, receipt, context));
+      const undo =
+        step.undo && ((receipt, context) => this.#refund({ job, step, delivery }, receipt, context));
       const added = step.added === 'declared' || (step.added && this.ledger.phase === 'repair');
       const call = { job, step, delivery, askedAt: clock.now };
       const options = { undo, added, sensitive: step.sensitive, ...step.retries };

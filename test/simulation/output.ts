@@ -83,7 +83,8 @@ export async function followOutput(ledger: Ledger, event: PlannedEvent, start: (
     const { end, pieces } = ledger.readings.find(
       (each) => each.job === job && each.process === process && each.at === at,
     );
-    if (end === 'ended' || DELETED.includes(end)) return;
+    // A job whose push has failed may never end, and retention kills its reader.
+    if (end === 'ended' || DELETED.includes(end) || ledger.phase === 'repair') return;
     const after = pieces.at(-1)?.position ?? options.after;
     options = count === 1 ? { ...options, after } : { after };
     [by, faults] = [`${event.by}-${count + 1}`, undefined];

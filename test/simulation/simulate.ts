@@ -21,6 +21,8 @@ import { Servers } from './servers.js';
 
 const RECOVERY_MS = 120_000;
 const DAY_MS = 86_400_000;
+/** The head of a job's output outlasts its pages by this long, to delete one that arrives late. */
+const EMPTY_HEAD_MS = 600_000;
 const LONGEST_FAULT_PHASE_MS = 70_000;
 /** Jobs that kill their workers go on until they fail, and may have to wait for long jobs. */
 const LONGEST_CRASH_PHASE_MS = 1_800_000;
@@ -66,14 +68,6 @@ function isListedAfterItsUndos(ledger: Ledger, job: Job) {
   const hasEndedSoon = ({ process }: Job['deliveries'][0]) =>
     process.killedAt >= at && process.killedAt <= at + SHUTDOWN_MS;
   return ledger.had(job, /^retryUndos$/, job.push.at, at) && job.deliveries.some(hasEndedSoon);
-}
-
-/** Exception: a page that arrives after the whole output of its job was deleted stays. */
-function mayHaveLatePage(ledger: Ledger, job: Job) {
-  const retentionMs = ledger.settings.history?.maxAgeSeconds * 1_000;
-  return job.runs.some(
-    ({ pieces, process, at }) => pieces && ledger.wasHeldUp(process, at, Infinity, retentionMs),
-  );
 }
 
 class Simulation {
@@ -284,6 +278,15 @@ class Simulation {
     }
   }
 
+  /** Lets time pass without any process. A new worker then does what has become due. */
+  async #skip(ms: number) {
+    this.#cluster.killAll();
+    await moveTo(HOST, ms + 1);
+    this.#cluster.startWorkers(1);
+    await sleep(4_000 + 200 * (this.ledger.settings.workerLagMs ?? 0));
+    await this.#waitForDeletedSteps();
+  }
+
   /** The records of a job go with its history. Those that a fault has left behind expire later. */
   async #expire() {
     const { ledger } = this;
@@ -314,13 +317,10 @@ class Simulation {
     const deadlineDays = 400 * (1 + Math.max(0, ...followers));
     for (const days of isTidy ? [2, deadlineDays, 70] : [deadlineDays, 70]) {
       for (const ms of [3 * 3_600_000, days * DAY_MS]) {
-        this.#cluster.killAll();
-        await moveTo(HOST, ms + 1);
-        this.#cluster.startWorkers(1);
-        await sleep(4_000 + 200 * (ledger.settings.workerLagMs ?? 0));
-        await this.#waitForDeletedSteps();
+        await this.#skip(ms);
         if (ledger.isCalm && clock.now < DAY_MS) await auditRetention(ledger, this.#observer.client);
       }
+      if (ledger.occurred.has('write')) await this.#skip(EMPTY_HEAD_MS);
       // The worker that has just started states its limits, and reports itself.
       const isOfWorker = ({ kind }) => /^(limits|monitoring):/.test(kind);
       const records = (await this.#servers.storedRecords()).filter((record) => !isOfWorker(record));
@@ -330,7 +330,6 @@ class Simulation {
         const jobs = ledger.jobs.filter(({ id }) => name.includes(id) || value.includes(id));
         // Exception: as in BullMQ, a job stays unless its options remove it.
         if (jobs.some((job) => job.isBullMq)) continue;
-        if (kind === 'output' && jobs.some((job) => mayHaveLatePage(ledger, job))) continue;
         // The Worker that has just started reports itself and its queue.
         if (name === 'bullmq-queues' || kind === 'bullmq-worker') continue;
         // Exception: nobody knows that a broker has deleted a job, so its records and those of its batch stay longer.

@@ -56,7 +56,8 @@ function correctionsOf(ledger: Ledger, calls: Spend[], sign: 1 | -1) {
       amount: Math.abs(correction.difference),
       from: correction.at,
       to: appliedBy(ledger, process, correction),
-      isCertain: correction.endedAt < Infinity && !ledger.wasHeldUp(process, correction.at, correction.endedAt, 1),
+      isCertain:
+        correction.endedAt < Infinity && !ledger.wasHeldUp(process, correction.at, correction.endedAt, 1),
     }));
 }
 

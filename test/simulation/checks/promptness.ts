@@ -106,7 +106,9 @@ export function* progressIsPrompt(ledger: Ledger) {
     const ends = type === 'output' ? endsOf(job).filter((end) => end <= endedAt) : [];
     if (type === 'output' && reply === 'left') continue;
     const dueAt =
-      type === 'result' && !isOpen(job.state) ? Math.max(at, job.statuses.at(-1)?.at) : Math.max(at + pausedMs, ...ends);
+      type === 'result' && !isOpen(job.state)
+        ? Math.max(at, job.statuses.at(-1)?.at)
+        : Math.max(at + pausedMs, ...ends);
     if (!hasThrown && endedAt < Infinity && endedAt > dueAt + PROMPT_MS)
       yield broken`not-prompt: ${type}(${job ?? ''}) returns late.`;
   }
@@ -138,7 +140,10 @@ export function* limitsLetJobsStart(ledger: Ledger) {
   for (const run of ledger.runs) {
     const { job, at } = run;
     // A step follows the slowest of the parallel steps before it.
-    const last = job.runs.slice(0, job.runs.indexOf(run)).toSorted((a, b) => a.endedAt - b.endedAt).at(-1);
+    const last = job.runs
+      .slice(0, job.runs.indexOf(run))
+      .toSorted((a, b) => a.endedAt - b.endedAt)
+      .at(-1);
     if (!causes.some((cause) => cause <= at && at <= cause + PROMPT_MS))
       yield broken`not-prompt: ${job} starts at ${at} ms, long after the limits allowed it.`;
     if (run.type === 'step' && last?.outcome === 'ok' && !runBefore(run) && at > last.endedAt + MOMENT_MS / 2)

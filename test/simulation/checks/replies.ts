@@ -189,6 +189,11 @@ function isOutcome(ledger: Ledger, { job, reply, at, endedAt }: Action) {
 
 export function* callsReturn(ledger: Ledger) {
   for (const { type, job, process, endedAt, hasThrown } of ledger.actions)
-    if (endedAt === Infinity && !hasThrown && process.isAlive && !(/^(result|output)$/.test(type) && isOpen(job.state)))
+    if (
+      endedAt === Infinity &&
+      !hasThrown &&
+      process.isAlive &&
+      !(/^(result|output)$/.test(type) && isOpen(job.state))
+    )
       yield broken`call-stranded: ${type}(${job ?? ''}) never returns.`;
 }

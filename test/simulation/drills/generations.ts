@@ -4,9 +4,8 @@ import { sleep } from '../clock.js';
 import { collect, type Drill } from './drill.js';
 
 /** The job writes `pieces`, and then waits for `amount`. */
-const Prompt = defineJob<{ pieces?: unknown[]; amount?: number; apiKey?: string }>('prompt', {
-  sensitive: ['apiKey'],
-});
+const Prompt = defineJob<{ pieces?: unknown[]; amount?: number }>('prompt');
+const SecretPrompt = defineJob<{ apiKey: string }>('secret-prompt', { sensitive: ['apiKey'] });
 const BUDGET = { concurrency: 5, budget: { max: 100, perSeconds: 20 } };
 const API_KEY = 'a-secret-api-key';
 
@@ -25,10 +24,12 @@ export async function generations(drill: Drill) {
   settings.limits = { ...BUDGET, perGroup: isBroker ? undefined : BUDGET };
   const client = await drill.connect();
   const { queue, admin } = client;
-  client.handle(Prompt, prompt);
-  await drill.worker({ handlers: [[Prompt, prompt]], queues: ['default', 'unlimited'] });
-  // A display needs the arguments to know the secrets, and a broker does not show those of a running job.
-  const push = (data, options = {}) => queue.push(new Prompt(data), { track: { args: true }, ...options });
+  const handlers = [Prompt, SecretPrompt].map((Class) => [Class, prompt]);
+  // A display needs the classes to know the secrets.
+  for (const [Class, handler] of handlers) client.handle(Class, handler);
+  await drill.worker({ handlers, queues: ['default', 'unlimited'] });
+  const push = (data, options = {}) =>
+    queue.push(new (data.apiKey ? SecretPrompt : Prompt)(data), { track: true, ...options });
   const resultOf = async (data, options?) => queue.job(await push(data, options)).result();
   const explain = async (id: string) => (await admin.explain(id)).job;
 
@@ -40,7 +41,8 @@ export async function generations(drill: Drill) {
   const group = isBroker ? undefined : 'x';
   await resultOf({ amount: 100 }, { group });
   const first = await push({ amount: 80, pieces: ['Hel', 'lo', { done: true }] }, { group });
-  const waits = async () => (await admin.limits('default')).budgetWaits.map((each) => [each.group, each.jobIds]);
+  const waits = async () =>
+    (await admin.limits('default')).budgetWaits.map((each) => [each.group, each.jobIds]);
   await drill.expectSoon('The first job that waits', waits, [[group ?? null, [first]]]);
   const second = await push(
     { amount: 20, apiKey: API_KEY, pieces: [`Key ${API_KEY.slice(0, 7)}`, `${API_KEY.slice(7)}.`] },
@@ -55,15 +57,14 @@ export async function generations(drill: Drill) {
     reasons.map(({ code }) => code),
     ['budget'],
   );
-  const shown = (...data: unknown[]) => ({ parts: [{ step: null, attempt: 1, data }], note: null });
-  drill.expect('The shown output', output, shown('Hello', { done: true }));
-  drill.expect('A secret that spans pieces', (await explain(second)).output, shown('Key [redacted].'));
+  drill.expect('The shown output', output, [{ step: null, attempt: 1, text: 'Hello\n{"done":true}\n' }]);
+  const textOf = async (id: string) => (await explain(id)).output[0].text.replace(/.*is hidden.*/, 'hidden');
+  // A broker does not show the arguments of a running job.
+  drill.expect('A secret that spans pieces', await textOf(second), isBroker ? 'hidden' : 'Key [redacted].');
 
   const pieces = await collect(queue.job(second).output());
   drill.expect('The exact output', pieces.map(({ data }) => data).join(''), `Key ${API_KEY}.`);
-  const third = await push({ apiKey: API_KEY, pieces: [API_KEY] }, { track: true });
-  await queue.job(third).result();
-  drill.expect('The output of a job whose secrets have gone', (await explain(third)).output.parts, []);
+  drill.expect('The output of a job whose secrets have gone', await textOf(second), 'hidden');
   const after = pieces[0].position;
   await drill.expectError('The position of another job', () => collect(queue.job(first).output({ after })));
 

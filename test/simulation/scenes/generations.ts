@@ -2,7 +2,9 @@
 import { type Code, type Fault, type JobPlan, type StepPlan, words } from '../plan.js';
 import type { Scene } from './scene.js';
 
-const FAULTS = words('kill kill stop freeze freeze slow lose-reply lose-reply lose-request late-request refuse');
+const FAULTS = words(
+  'kill kill stop freeze freeze slow lose-reply lose-reply lose-request late-request refuse',
+);
 const GROUPS = ['x', 'y'];
 
 function withSteps(scene: Scene, code: () => Code, sleepRate = 0): Partial<JobPlan> {
@@ -82,11 +84,17 @@ export function outputs(scene: Scene) {
         ...(scene.chance(0.3) ? nearPiece(scene, job) : scene.near(job, 'reply reply start end outcome')),
         by: `reader${(readers += 1)}`,
         target: job.name,
-        options: scene.pick([{}, {}, { limit: scene.integer(1, 4) }, { abortsAfterMs: scene.integer(1, 900) }]),
+        options: scene.pick([
+          {},
+          {},
+          { limit: scene.integer(1, 4) },
+          { abortsAfterMs: scene.integer(1, 900) },
+        ]),
       }),
     );
     if (scene.chance(0.2)) scene.act('cancel', job, nearPiece(scene, job));
-    if (scene.chance(0.5)) scene.act(scene.pick(words('retry retry forget')), job, scene.near(job, 'failure'));
+    if (scene.chance(0.5))
+      scene.act(scene.pick(words('retry retry forget')), job, scene.near(job, 'failure'));
   });
 }
 
@@ -114,7 +122,11 @@ export function generationFaults(scene: Scene) {
   });
   if (!scene.chance(0.3)) return;
   const type = scene.pick(words('refuse refuse lose-reply'));
-  const [rate, forMs] = scene.pick([[1, 3_000], [1, 35_000], [0.2, 10_000]]);
+  const [rate, forMs] = scene.pick([
+    [1, 3_000],
+    [1, 35_000],
+    [0.2, 10_000],
+  ]);
   scene.add('fault', {
     ...scene.near(scene.pick(scene.jobs), 'start'),
     faults: [{ type, rate, forMs, server: 'store' }],

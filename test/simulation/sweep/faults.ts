@@ -20,7 +20,8 @@ const changes = (request: Request) => request.isWrite || request.isFetch;
 const movesJobs = (request: Request) => request.isWrite && !/^(write|commit)$/.test(request.action);
 const createsLazyStatus = ({ text }: Request) =>
   [...text.matchAll(/"name":"(\w+)","ifVersion":null/g)].some(([, name]) => mayBeLazy(name));
-const createsOutput = ({ text }: Request) => /("output","name":"|kinetis:output:)[\w:]+","ifVersion":null/.test(text);
+const createsOutput = ({ text }: Request) =>
+  /("output","name":"|kinetis:output:)[\w:]+","ifVersion":null/.test(text);
 
 export const FAULTS: Record<string, Kind> = {
   refuse: { fault: { type: 'refuse' }, fits: ({ isFetch }) => !isFetch },

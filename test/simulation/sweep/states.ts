@@ -515,7 +515,15 @@ const GENERATIONS: Record<string, State> = {
   },
   /** Its second step has the amount of its group, and waits for that of the queue. */
   spendingSteps: {
-    work: push(withSteps([{ ...RUN, ...spends(10) }, { ...RUN, ...spends(10, 5) }], GROUP)),
+    work: push(
+      withSteps(
+        [
+          { ...RUN, ...spends(10) },
+          { ...RUN, ...spends(10, 5) },
+        ],
+        GROUP,
+      ),
+    ),
     settings: { limits: { ...BUDGET, perGroup: { ...BUDGET, budget: { max: 20, perSeconds: 8 } } } },
     needsGroups: true,
     is: 'running',
