@@ -18,7 +18,7 @@ export async function writePieces(ledger: Ledger, run: Run, delivery: JobDeliver
   ledger.tag(['write', isUnawaited && 'unawaited-write'], job);
   run.pieces = [];
   while (run.pieces.length < count) {
-    if (gapMs && run.pieces.length > 0) await sleep(gapMs);
+    if (gapMs && run.pieces.length > 0 && ledger.phase === 'faults') await sleep(gapMs);
     const data = `piece ${run.pieces.length + 1} of run ${ledger.runs.indexOf(run)}${secret}${' '.repeat(padding)}`;
     run.pieces.push({ data, at: clock.now });
     ledger.note(`writes ${data.trim()} of ${job}`);

@@ -1,6 +1,7 @@
 import { badJobMutants } from './bad-jobs.mutants.js';
 import { clockMutants } from './clock.mutants.js';
 import { featureMutants } from './features.mutants.js';
+import { generationMutants } from './generations.mutants.js';
 import { lazyJobMutants } from './lazy-jobs.mutants.js';
 import { memoryMutants } from './memory.mutants.js';
 import type { SourceMutants } from './mutant.js';
@@ -38,4 +39,5 @@ export const sourceMutants: SourceMutants = {
   ...secretMutants,
   ...simulationMutants,
   ...sweepMutants,
+  ...generationMutants,
 };

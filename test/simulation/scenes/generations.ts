@@ -111,8 +111,14 @@ export function gracefulStops(scene: Scene) {
 /** Faults hit the workers while they wait, correct and write, and the readers. */
 export function generationFaults(scene: Scene) {
   const writes = scene.settings.scene === 'outputs';
-  // A stall outlasts this history.
-  if (writes) scene.settings.history = scene.maybe(0.2, { maxAgeSeconds: 3 });
+  if (writes) {
+    // A stall outlasts this history, and a slow writer this timeout.
+    scene.settings.history = scene.maybe(0.2, { maxAgeSeconds: 3 });
+    scene.settings.timeoutSeconds = scene.maybe(0.25, 2);
+  }
+  // Only a broker stores a message twice.
+  for (const event of scene.events.filter(({ jobs }) => jobs))
+    event.faults = scene.maybe(0.25, [{ type: 'duplicate' }]);
   for (const event of scene.events.filter(({ type }) => type === 'output'))
     event.faults = scene.maybe(0.3, [{ ...faultOf(scene), onlyWrites: undefined }]);
   scene.some(2, 5, () => {

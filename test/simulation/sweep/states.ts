@@ -486,14 +486,20 @@ const LIMITS: Record<string, State> = {
 };
 
 const WRITES = { writes: { count: 3, gapMs: 600 } };
-const WRITES_TWO = { writes: { count: 2, gapMs: 100 } };
+/** The second piece is still in the buffer when the code ends. */
+const WRITES_TWO = { writes: { count: 2, gapMs: 10 } };
 const BUDGET = { concurrency: 3, budget: { max: 10, perSeconds: 2 } };
 const spends = (amount: number, actual?: number) => ({ spends: { amount, actual } });
 
 const GENERATIONS: Record<string, State> = {
   writing: { work: push(job(TRACK, WRITES)), is: 'running', operations: 'run+readInParts cancel+read erase' },
   writingSteps: {
-    work: push(withSteps([{ ...RUN, ...WRITES_TWO, ...THROWS, retries: { maxAttempts: 2, backoff: 1 } }])),
+    work: push(
+      withSteps([
+        { ...RUN, ...WRITES_TWO, ...THROWS, retries: { maxAttempts: 2, backoff: 1 } },
+        { ...RUN, ms: 100 },
+      ]),
+    ),
     operations: 'run+read',
   },
   failedWithOutput: {
@@ -513,18 +519,14 @@ const GENERATIONS: Record<string, State> = {
     is: 'running',
     operations: 'run cancel deploy',
   },
-  /** Its second step has the amount of its group, and waits for that of the queue. */
-  spendingSteps: {
-    work: push(
-      withSteps(
-        [
-          { ...RUN, ...spends(10) },
-          { ...RUN, ...spends(10, 5) },
-        ],
-        GROUP,
-      ),
-    ),
-    settings: { limits: { ...BUDGET, perGroup: { ...BUDGET, budget: { max: 20, perSeconds: 8 } } } },
+  /** Its step has the whole budget of its group, and waits for that of the queue. The last job waits behind it. */
+  spendingStep: {
+    work: many('pushMany', [
+      named('first', job({}, spends(10))),
+      withSteps([{ ...RUN, ...spends(10, 5) }], GROUP),
+      named('last', job({ ...GROUP, delaySeconds: 0.3 }, spends(10))),
+    ]),
+    settings: { limits: { ...BUDGET, perGroup: { ...BUDGET, budget: { max: 10, perSeconds: 8 } } } },
     needsGroups: true,
     is: 'running',
     operations: 'run+cancel',
