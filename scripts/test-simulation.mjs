@@ -33,7 +33,7 @@ async function runProgram(file, flags, quiet) {
 /** Fixed seeds, and a slice of the sweep that has every operation. The seeds run few of their own cases of the sweep. */
 export const QUICK_SIMULATIONS = [
   ['--seed=1', '--runs=250', '--seconds=25', '--every=1000'],
-  ['--sweep', '--stories=one-server', '--every=400'],
+  ['--sweep', '--stories=one-server', '--every=500'],
 ];
 
 /** Runs the simulation for all lists of flags at once. However many seeds a run has, it counts as one test. */

@@ -66,7 +66,11 @@ export const generationMutants: SourceMutants = {
   'the writer of output ignores a lost lease and a lost claim': {
     patches: [
       { file: WRITER, find: 'if (claimOf(delivery)?.owns(', replace: 'if (true || claimOf(delivery)?.owns(' },
-      { file: WRITER, find: 'isStaleDelivery(delivery) && !delivery.isCompleted', replace: 'false' },
+      {
+        file: WRITER,
+        find: 'isStale() || delivery.abortReason instanceof LeaseLostException',
+        replace: 'false',
+      },
     ],
     caughtBy: { simulation: 'attempt-fell', stories: '^writing/run\\+readInParts/one-server' },
   },
