@@ -106,7 +106,9 @@ export class Handlers {
     let run: Run | undefined;
     if (plan.class === 'steps') await this.#steps(version, job, delivery);
     else if (plan.class === 'gains-steps' && version === 'new') {
-      await delivery.steps.run('all', ({ signal }) => this.#run({ job, type: 'handler' }, plan, signal));
+      await delivery.steps.run('all', async ({ signal }) => {
+        return (await this.#run({ job, type: 'handler' }, plan, signal)).does;
+      });
       job.hasFinishedStep = true;
       job.steppedAt = Math.min(job.steppedAt, clock.now);
       await delivery.steps.sleep('rest', { seconds: 2 });

@@ -99,6 +99,8 @@ function mayBeDeleted(ledger: Ledger, { job, at, endedAt }: Reading) {
 
 export function* outputIsTrue(ledger: Ledger) {
   for (const job of new Set(ledger.readings.map((each) => each.job))) {
+    // Exception: a second message of a deleted job runs it again, with a new output.
+    if (job.tags.has('copy') && (ledger.had(job, /^forget$/) || ledger.mayBeUnrecognized(job))) continue;
     const readings = readingsOf(ledger, job);
     const output = yield* outputOf(job, readings);
     yield* attemptsAreRuns(job, output);
