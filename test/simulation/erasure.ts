@@ -84,9 +84,10 @@ function mayComeLate(ledger: Ledger, job: Job, time: number) {
 const isErrorOfParent = (ledger: Ledger, job: Job, line: string) =>
   !ledger.isErasable(job.root.plan) && line.includes('StepFailedException');
 
-/** Exception: after a fault, the head of a job's output can keep the names of its steps until its next check. It has no piece. */
-const isHeadAfterFault = ({ faults }: Ledger, line: string) =>
-  faults.length > 0 && line.includes('"name":"kinetis:output:');
+/** Exception: if a fault keeps a worker from storing the first page, the head keeps the names of the steps until its next check. */
+const isHeadWithoutPages = ({ faults }: Ledger, job: Job, line: string) =>
+  line.includes('"name":"kinetis:output:') &&
+  faults.some(({ process }) => job.runs.some((run) => run.process === process));
 
 export function* erasedJobsAreGone(ledger: Ledger) {
   for (const { job, at, line } of ledger.traces)
@@ -94,7 +95,7 @@ export function* erasedJobsAreGone(ledger: Ledger) {
       goneAt(ledger, job.plan) <= at &&
       !mayComeLate(ledger, job, at) &&
       !isErrorOfParent(ledger, job, line) &&
-      !isHeadAfterFault(ledger, line)
+      !isHeadWithoutPages(ledger, job, line)
     )
       yield broken`erased-data-stored: At ${at} ms, a server has data of the erased ${job}: ${line.slice(0, 400)}`;
   for (const { job, at } of ledger.actions.some(isClean) ? ledger.runs : [])

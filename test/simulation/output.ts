@@ -23,13 +23,14 @@ export async function writePieces(ledger: Ledger, run: Run, delivery: JobDeliver
     run.pieces.push({ data, at: clock.now });
     ledger.note(`writes ${data.trim()} of ${job}`);
     ledger.onMoment(job, 'piece');
-    const writing = delivery.write(data).catch((error) => {
+    const writing = delivery.write(data);
+    if (isUnawaited) continue;
+    await writing.catch((error) => {
       ledger.note(`write() for ${job} throws ${error.name}: ${error.message.slice(0, 80)}`);
       if (error.name === 'InvalidQueueArgumentException' && !ledger.isAbandoned(run, clock.now))
         ledger.report(broken`internal-error: write() of ${job} threw ${error}`);
-      if (!isUnawaited) throw error;
+      throw error;
     });
-    if (!isUnawaited) await writing;
   }
 }
 

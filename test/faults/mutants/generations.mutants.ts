@@ -68,7 +68,7 @@ export const generationMutants: SourceMutants = {
       { file: WRITER, find: 'if (claimOf(delivery)?.owns(', replace: 'if (true || claimOf(delivery)?.owns(' },
       {
         file: WRITER,
-        find: 'isStale() || delivery.abortReason instanceof LeaseLostException',
+        find: 'isStaleDelivery(delivery) || delivery.abortReason instanceof LeaseLostException',
         replace: 'false',
       },
     ],
