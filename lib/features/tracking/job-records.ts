@@ -133,6 +133,17 @@ export class JobRecords extends Records<JobRecord> {
     await Promise.all([this.update(id, change), this.unsettled.update(id, change)]);
   }
 
+  /** Call when an outcome is settled. `own` is the copy that its run has written. That of a later run stays. */
+  deleteCopy(id: string, own: StatusView | undefined): Promise<unknown> {
+    const version = own?.record?.version;
+    if (!version) return this.unsettled.update(id, () => null);
+    if (own.value?.state !== 'failed') return this.unsettled.deleteIf(id, version);
+    // `deleteData()` may have changed the version.
+    const isOwn = ({ record, value }: StatusView) =>
+      record?.version === version || isDeletedError(value?.error ?? null);
+    return this.unsettled.update(id, (_, view) => (isOwn(view) ? null : undefined), own);
+  }
+
   /** Leaves only a marker of a job's status. Returns false if the job can still run. */
   async erase(id: string, queue: string, known: StatusView): Promise<boolean> {
     const { value } = await this.update(id, (_, view) => erased(view, queue, Date.now()), known);

@@ -172,6 +172,19 @@ it('is finished by a second call after a crash at any request', async () => {
   }
 });
 
+it('leaves no copy of the status if it overtakes the clean-up of the worker', async () => {
+  const site: Site = await openSite(async (name, call) => {
+    const reply = await call();
+    if (name === 'settle') await site.other().admin.failed.forget(id);
+    return reply;
+  });
+  const id = await site.queue.push(job(), { track: { retentionSeconds: 600 } });
+  await site.runAll();
+  expect(await site.admin.failed.find(id)).toBeNull();
+  const { unsettled } = site.fixture.connection.feature(Tracker).records;
+  await vi.waitFor(async () => expect((await unsettled.read(id)).value).toBeNull());
+});
+
 describe('a retry that overtakes the deletion', () => {
   it.for([true, false])('runs, and its batch counts it (track: %s)', async (track) => {
     const site = await openSite();
