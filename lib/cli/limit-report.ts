@@ -112,6 +112,7 @@ export function formatLimits(
 
 function reasonOf(group: GroupStatus, status: LimitStatus): string {
   if (isPausedByOperator(group, status)) return 'pause';
+  if (status.budgetWaits?.some((wait) => wait.group === group.group)) return 'budget';
   const { heldBy, waiting } = group;
   return heldBy === null || waiting === 0 ? '' : LIMIT_NAMES[heldBy];
 }

@@ -28,7 +28,7 @@ const ADVICE = {
   result:
     'Return plain objects and arrays, which may contain dates, bigints and buffers. Convert a value such as a Decimal to a string.',
   progress: 'Report JSON data or dates.',
-  piece: 'Write a string or other JSON data.',
+  piece: 'Write a string or other JSON data. Decode bytes first, for example with TextDecoderStream.',
 } as const;
 
 const JSON_DATA: WireFormat = { tagger: null, repairsText: true };

@@ -38,10 +38,11 @@ test('the dashboard and the CLI say that a job waits for a budget, and show its 
     expect(page).toMatch(/1 running job waits for the budget/);
     expect(page).not.toContain('<x-injected');
   }
+  expect(queuePage).toMatch(/class="badge[^\n]*waits for a budget/);
   expect(jobPage).toContain('Hello');
 
   const cli = (...args) => commandLine(args, { env: { ...env, QUEUE_STATE_STORE: 'true' } });
-  expect((await cli('stats')).out).toMatch(/1 running job waits for the budget/);
+  expect((await cli('stats')).out).toMatch(/1 running job waits for the budget.* 1 +budget$/ms);
   expect(JSON.parse((await cli('stats', '--json')).out).queues).toMatchObject([
     { limitStatus: { budgetWaits: [{ jobIds: [id] }] } },
   ]);

@@ -67,10 +67,15 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const tiles = countTiles([{ queue, ...counts }], (name, text) =>
     queueLink(site, queue, text, { state: name }),
   );
+  const hasWaits = ({ budgetWaits = [] }: LimitStatus) => budgetWaits.length > 0;
+  const budgetWait = (await status().then(hasWaits, () => false)) && badge('held', 'waits for a budget');
   return {
     title: queue,
     lead: isKnown
-      ? [paused && queuePause(visit, queue), ` A queue of the connection ${site.name}, on ${backend.driver}`]
+      ? [
+          paused ? queuePause(visit, queue) : budgetWait,
+          ` A queue of the connection ${site.name}, on ${backend.driver}`,
+        ]
       : [
           badge('warning', 'unknown'),
           ` No job, job class or monitored worker of the connection ${site.name} uses this name.`,

@@ -66,13 +66,10 @@ export async function showOutput(
     // A secret that spans objects, as in `{ text }`, cannot be redacted.
     if (secrets?.hasAny) return pieces.every(isText) ? secrets.forDisplayOfStart(pieces.join('')) : null;
     if (secrets === null && definition && mayHaveSecrets(definition.args)) return null;
-    return pieces
-      .map((each, at) =>
-        isText(each)
-          ? each
-          : `${isText(pieces[at - 1]) ? '\n' : ''}${JSON.stringify(hideUsualNames(each))}\n`,
-      )
-      .join('');
+    const breakAfter = (piece: unknown) => (isText(piece) && !piece.endsWith('\n') ? '\n' : '');
+    const lineAt = (at: number) =>
+      `${breakAfter(pieces[at - 1])}${JSON.stringify(hideUsualNames(pieces[at]))}\n`;
+    return pieces.map((each, at) => (isText(each) ? each : lineAt(at))).join('');
   };
   return [...latest.values()].map((segments, index) => {
     const { step = null, attempt } = segments[0] as Segment;
