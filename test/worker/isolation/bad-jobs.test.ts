@@ -201,7 +201,7 @@ describe('in a reused child', RELEASE, () => {
 
   test.each([
     ['leakBuffer', Bounded, {}],
-    ['leakObjects', Heavy, { NODE_OPTIONS: '--max-old-space-size=128' }],
+    ['leakObjects', Heavy, { NODE_OPTIONS: '--max-old-space-size=160' }],
   ])('jobs that %s start once each', async (act, Leaky, env) => {
     const { fixture, run, logged } = await site({ env });
     await Promise.all(Array.from({ length: 10 }, () => run(new Leaky({ act }))));

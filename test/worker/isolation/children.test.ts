@@ -117,15 +117,17 @@ test('a child that cannot boot fails no job, and holds up no plain job of the qu
 
 test('a worker with one queue leaves its backlog alone while no child can boot', async () => {
   const env = { BOOT_FAILS: '1', QUEUE_CONCURRENCY: '1' };
-  const { fixture, queue, worker, run } = await site({ env, args: ['--queue=heavy'] });
-  await queue.pushMany(Array.from({ length: 30 }, () => new Heavy({ act: 'pid' })));
+  // No class that runs without a child declares this queue, so no such job can be behind the backlog.
+  const own = { queue: 'own' };
+  const { fixture, queue, worker, push } = await site({ env, args: ['--queue=own'] });
+  await queue.pushMany(Array.from({ length: 30 }, () => ({ job: new Heavy({ act: 'pid' }), ...own })));
   const failedBoots = () =>
     worker.logged().filter(({ message }) => message.event === 'worker.child-not-started');
   await waitFor('a second boot', () => failedBoots().length > 1);
-  const { jobs } = await queue.connection.backend.listJobs({ queue: 'heavy', state: 'ready', limit: 30 });
+  const { jobs } = await queue.connection.backend.listJobs({ ...own, state: 'ready', limit: 30 });
   expect(jobs.filter(({ header }) => header.serial === 0).length).toBeGreaterThan(20);
   fixture.letGo();
-  await run(new Heavy({ act: 'pid' }));
+  await (await push(new Heavy({ act: 'pid' }), own)).result();
 });
 
 test.each(['--once', '--max-jobs=1', '--stop-when-empty'])('%s waits for the child', async (flag) => {
