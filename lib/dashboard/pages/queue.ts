@@ -67,15 +67,11 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const tiles = countTiles([{ queue, ...counts }], (name, text) =>
     queueLink(site, queue, text, { state: name }),
   );
-  const hasWaits = ({ budgetWaits = [] }: LimitStatus) => budgetWaits.length > 0;
-  const budgetWait = (await status().then(hasWaits, () => false)) && badge('held', 'waits for a budget');
+  const hold = paused ? queuePause(visit, queue) : status().then(budgetBadge, () => null);
   return {
     title: queue,
     lead: isKnown
-      ? [
-          paused ? queuePause(visit, queue) : budgetWait,
-          ` A queue of the connection ${site.name}, on ${backend.driver}`,
-        ]
+      ? [hold, ` A queue of the connection ${site.name}, on ${backend.driver}`]
       : [
           badge('warning', 'unknown'),
           ` No job, job class or monitored worker of the connection ${site.name} uses this name.`,
@@ -92,6 +88,10 @@ export async function queuePage(visit: Visit): Promise<Page> {
       controls,
     ],
   };
+}
+
+function budgetBadge({ budgetWaits = [] }: LimitStatus): ResolvedContent {
+  return budgetWaits.length > 0 && badge('held', 'waits for a budget');
 }
 
 /** Workers measure the depth only once a minute, so its line ends with the current count. */
