@@ -23,16 +23,21 @@ const BACKEND_OPTIONS = [
   'backends/sqs/sqs.options.js',
 ];
 
+/** `kinetis-queue --version` and `--help` need only these. The rest of their layer imports packages. */
+const WITHOUT_PACKAGES = ['internal/help-text.js', 'internal/signals.js', 'internal/version.generated.js'];
+
 /** Returns the chunk of a module, or null if the bundler should place it by the import paths that need it. */
 export function sharedChunkOf(path) {
-  if (WITHOUT_NEST.includes(path) || BACKEND_OPTIONS.includes(path)) return path;
+  if ([WITHOUT_NEST, BACKEND_OPTIONS, WITHOUT_PACKAGES].flat().includes(path)) return path;
   return SHARED_LAYER.exec(path)?.[0] ?? null;
 }
 
 /** Returns the name of a chunk with these modules: its only module, or their common folder. */
 export function chunkName(paths) {
   if (paths.length === 0) return 'bundler-helpers';
-  if (paths.length === 1) return paths[0].replace(/\.js$/, '');
+  // The CLI has many chunks, because each command is loaded on its own. The last module of each imports the others.
+  if (paths.length === 1 || paths.every((path) => path.startsWith('cli/')))
+    return paths.at(-1).replace(/\.js$/, '');
   for (let folder = posix.dirname(paths[0]); folder !== '.'; folder = posix.dirname(folder)) {
     if (paths.every((path) => path.startsWith(`${folder}/`))) return folder;
   }

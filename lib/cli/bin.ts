@@ -1,5 +1,4 @@
 #!/usr/bin/env node
-import 'reflect-metadata';
 import { onStopSignals } from '../internal/signals.js';
 import { runCommand } from './run-command.js';
 

@@ -12,10 +12,8 @@ export interface CommandContext {
   readonly stop: AbortSignal;
 }
 
+/** Its name and summary are in command-list.ts. */
 export interface Command<Options extends OptionTable = OptionTable> {
-  /** One or two words, such as "stats" or "failed list". */
-  readonly name: string;
-  readonly summary: string;
   /** More lines for `--help`. */
   readonly details?: readonly string[];
   readonly options: Options;

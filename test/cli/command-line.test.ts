@@ -1,7 +1,7 @@
 // @module-tag no-server
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { COMMANDS } from '../../lib/cli/run-command.js';
+import { COMMANDS } from '../../lib/cli/command-list.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import type { Option } from '../../lib/module/configuration/option.js';
 import { freePorts } from '../support/network/free-port.mjs';
@@ -25,7 +25,8 @@ describe('help', () => {
 
   test.each(COMMANDS.map((command) => [command.name, command] as const))(
     '%s --help lists every flag, and touches nothing',
-    async (name, { options }) => {
+    async (name, { load }) => {
+      const { options } = await load();
       const { code, out } = await commandLine([...name.split(' '), '--help']);
       expect(code).toBe(0);
       for (const { flag } of Object.values<Option<unknown>>({ ...options, ...COMMON_OPTIONS })) {

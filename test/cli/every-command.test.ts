@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { COMMANDS } from '../../lib/cli/run-command.js';
+import { COMMANDS } from '../../lib/cli/command-list.js';
 import { encodeBody, keepsFailedJobs, type NewJob, type QueueBackend } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { freePorts } from '../support/network/free-port.mjs';

@@ -1,7 +1,7 @@
 // @module-tag no-server
 import { describe, expect, test } from 'vitest';
 import { BOARD_OPTIONS } from '../../lib/bull-board/bull-board-queues.js';
-import { COMMANDS } from '../../lib/cli/run-command.js';
+import { COMMANDS } from '../../lib/cli/command-list.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import * as events from '../../lib/events/index.js';
 import { QUEUED_EVENT_OPTIONS } from '../../lib/listeners/queued-event-options.js';
@@ -20,11 +20,12 @@ const COMMAND_LINE = /(?:npx kinetis-queue|dist\/worker\S*) ([^`|#\n]*)/g;
 const inLibrary = (pattern: RegExp, within = 'lib/'): string[] =>
   sources.filter(({ path }) => path.startsWith(within)).flatMap(({ text }) => matches(text, pattern));
 
+const loadedCommands = await Promise.all(COMMANDS.map(({ load }) => load()));
 const options: readonly Option<unknown>[] = [
   ...VARIABLE_OPTIONS,
   ...Object.values(WORKER_OPTIONS),
   ...Object.values(COMMON_OPTIONS),
-  ...COMMANDS.flatMap((command) => Object.values<Option<unknown>>(command.options)),
+  ...loadedCommands.flatMap((command) => Object.values<Option<unknown>>(command.options)),
 ];
 const errorCodes = inLibrary(/readonly code(?:: string)? = '([A-Z]+_[A-Z_]+)'/g);
 const variables = VARIABLE_OPTIONS.flatMap((option) => variablesOf(option));

@@ -25,9 +25,7 @@ const options = {
   id: { ...TEXT, flag: 'id', takes: 'id', summary: 'The id of the batch or flow.', defaultText: REQUIRED },
 };
 
-const listCommand = command({
-  name: 'batch list',
-  summary: 'Lists batches and flows with their counts, newest first.',
+export const listCommand = command({
   options: {
     connection: CONNECTION,
     state: {
@@ -72,9 +70,7 @@ function rowOf(batch: BatchStatus): string[] {
   ];
 }
 
-const showCommand = command({
-  name: 'batch show',
-  summary: 'Shows the status of a batch or flow, its members and what they wait for.',
+export const showCommand = command({
   details: ['Job arguments are not shown, and the worker has redacted sensitive values in the errors.'],
   options: {
     ...options,
@@ -136,9 +132,7 @@ function memberRowOf({ id, name, node, queue, attempts, error }: FailedMember): 
   return [id, node === null ? name : `${name} (${node})`, queue, formatCount(attempts), shown];
 }
 
-const cancelCommand = command({
-  name: 'batch cancel',
-  summary: 'Cancels the unfinished members of a batch or flow.',
+export const cancelCommand = command({
   details: ['Waiting members do not run, the signals of running ones abort, and onFinish is pushed.'],
   options,
   async run({ id }, context) {
@@ -156,9 +150,7 @@ const cancelCommand = command({
   },
 });
 
-const retryCommand = command({
-  name: 'batch retry',
-  summary: 'Pushes the failed members of a batch or flow again.',
+export const retryCommand = command({
   details: [
     'The members get fresh attempts, and the deadline restarts. A flow continues with the jobs that it skipped.',
   ],
@@ -180,9 +172,7 @@ const retryCommand = command({
   },
 });
 
-const removeCommand = command({
-  name: 'batch remove',
-  summary: 'Deletes a batch or flow that has ended.',
+export const removeCommand = command({
   details: ['Its results and its copies of jobs are deleted too, so it can no longer be retried.'],
   options,
   async run({ id }, context) {
@@ -195,8 +185,6 @@ const removeCommand = command({
     return 0;
   },
 });
-
-export const BATCH_COMMANDS = [listCommand, showCommand, cancelCommand, retryCommand, removeCommand];
 
 /** Rejects the command if there is no such batch. */
 async function find(flag: string | undefined, context: CommandContext) {

@@ -15,15 +15,15 @@ import { QueueImport } from '../bullmq/import/queue-import.js';
 import { Source } from '../bullmq/import/source.js';
 import { isBullmqReplaced } from '../bullmq/installed-bullmq.js';
 import { TransferTally } from '../bullmq/transfer-tally.js';
-import { command, type CommandContext } from '../command.js';
+import { type Command, command, type CommandContext } from '../command.js';
 import { formatLocation } from '../locations.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
 import { printTallies } from '../transfer.js';
 
-const DIRECTIONS = [
-  { direction: 'import', Transfer: QueueImport, flag: 'from', theirs: 'source', ours: 'destination' },
-  { direction: 'export', Transfer: QueueExport, flag: 'to', theirs: 'destination', ours: 'source' },
-] as const;
+const DIRECTIONS = {
+  import: { Transfer: QueueImport, flag: 'from', theirs: 'source', ours: 'destination' },
+  export: { Transfer: QueueExport, flag: 'to', theirs: 'destination', ours: 'source' },
+} as const;
 
 const SERVER = {
   ...SECRET,
@@ -35,10 +35,12 @@ const REPLACED_NOTE =
   'The installed package "bullmq" is a shim or an alias of @kinetis/nestjs-queue. The import works without BullMQ, ' +
   'but you need the real package to run or retry any jobs that stay there.';
 
-export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, theirs, ours }) =>
-  command({
-    name: `${direction} bullmq`,
-    summary: `Moves waiting jobs and job schedulers ${flag} BullMQ 5 or 6.`,
+export const importCommand = transferCommand('import');
+export const exportCommand = transferCommand('export');
+
+function transferCommand(direction: keyof typeof DIRECTIONS): Command {
+  const { Transfer, flag, theirs, ours } = DIRECTIONS[direction];
+  return command({
     details: [
       'Jobs keep their id, data, options, due time, attempts, priority and order. Locked jobs, failed jobs and',
       'unfinished flows stay where they are. Stop the workers of both libraries first. Each job is stored before',
@@ -81,8 +83,8 @@ export const BULLMQ_COMMANDS = DIRECTIONS.map(({ direction, Transfer, flag, thei
       if (dryRun) context.terminal.print('This was a dry run. Nothing was changed.');
       return transfers.every(({ tally }) => tally.isComplete) ? 0 : 1;
     },
-  }),
-);
+  });
+}
 
 /** Like the BullMQ classes, it uses the connection's own state store unless another is set. It has no workers. */
 async function openClient(neededBy: string, { connections }: CommandContext): Promise<QueueClient> {

@@ -8,8 +8,6 @@ import { command, CommandRefusedException } from '../command.js';
 import { CONNECTION, SHOW_ARGS } from '../options.js';
 
 export const dashboardCommand = command({
-  name: 'dashboard',
-  summary: 'Serves the dashboard on this machine, with a generated password.',
   details: [
     'It listens only on 127.0.0.1. From another machine, use an SSH tunnel or `kubectl port-forward`.',
   ],

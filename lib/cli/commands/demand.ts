@@ -8,8 +8,6 @@ const COLUMNS = ['total', 'startable', 'running', 'held'] as const;
 const MAX_NAMED = 10;
 
 export const demandCommand = command({
-  name: 'demand',
-  summary: 'Shows the work that could start now, plus running jobs.',
   details: [
     'This is the figure for an autoscaler. It includes due schedules, debounced jobs, and outbox and inbox',
     'rows, but not the jobs that a pause or a limit holds back. A dash means that the backend cannot report',

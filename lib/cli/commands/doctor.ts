@@ -32,8 +32,6 @@ const MIGRATE = 'npx kinetis-queue migrate';
 const TIMEOUT_MS = 30_000;
 
 export const doctorCommand = command({
-  name: 'doctor',
-  summary: 'Finds problems that can block or lose jobs, and suggests fixes.',
   details: [
     'It changes nothing. It exits with code 1 if it finds a problem, 69 if the server is unreachable, and 0',
     'if there are only warnings.',

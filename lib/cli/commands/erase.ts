@@ -19,9 +19,6 @@ const MAX_LISTED_IDS = 10;
 const { showArgs: _, ...FILTER } = SEARCH_OPTIONS;
 
 export const jobEraseCommand = command({
-  name: 'job erase',
-  summary:
-    'Deletes the matching jobs in any state, with all their data. Without --force, it only counts them.',
   details: [
     'It needs one of --metadata, --group, --key, --name or --text. It exits with code 1 while anything remains,',
     'such as a running job, so repeat it until it exits with code 0. See docs/guides/erasing.md.',

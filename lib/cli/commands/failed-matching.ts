@@ -35,8 +35,6 @@ export function assertQueueNamed({ connection: { backend, name } }: Queue, flag:
 }
 
 export const summaryCommand = command({
-  name: 'failed summary',
-  summary: 'Groups failed and retrying jobs by job name and error, most common first.',
   details: ['Pass the signature of a row to `failed list`, `failed retry` or `failed forget`.'],
   options: {
     connection: CONNECTION,

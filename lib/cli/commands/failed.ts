@@ -35,14 +35,7 @@ import { Progress } from '../progress.js';
 import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatCount, formatErrorLine, formatFields, formatJobs, UNKNOWN } from '../terminal.js';
 import { explainEmpty, explainFilter, ONLY_OLDEST } from '../unsearched.js';
-import {
-  assertQueueNamed,
-  changeMatching,
-  DRY_RUN,
-  noFailedJobs,
-  reportParents,
-  summaryCommand,
-} from './failed-matching.js';
+import { assertQueueNamed, changeMatching, DRY_RUN, noFailedJobs, reportParents } from './failed-matching.js';
 
 const MAX_ERROR_WIDTH = 60;
 
@@ -66,9 +59,7 @@ function assertIdsAlone(ids: unknown, hasFilter: boolean): void {
     throw usageError('--id cannot be combined with a filter or with --dry-run.');
 }
 
-const listCommand = command({
-  name: 'failed list',
-  summary: 'Lists failed jobs, newest first.',
+export const listCommand = command({
   details: [
     'Job arguments are not shown. On RabbitMQ, --queue is required and the oldest jobs are listed first.',
   ],
@@ -118,9 +109,7 @@ function rowOf(job: FailedReport): string[] {
   return [job.id, job.queue, job.class ?? UNKNOWN, formatCount(job.attempts), job.failedAt, job.cause, error];
 }
 
-const showCommand = command({
-  name: 'failed show',
-  summary: 'Shows the details of failed jobs by id.',
+export const showCommand = command({
   details: [
     'By default only the names and sizes of arguments are shown. The CLI does not load your job classes, so',
     'it cannot tell which arguments are marked @Sensitive().',
@@ -187,9 +176,7 @@ const RETRY_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
   duplicate: 'not retried, because another job has its unique key',
 };
 
-const retryCommand = command({
-  name: 'failed retry',
-  summary: 'Retries failed jobs and resets their attempts.',
+export const retryCommand = command({
   details: [
     '--id and --all also retry the unfinished undos of cancelled and deleted jobs.',
     'On SQS, only --all works. It returns the jobs of the dead-letter queue to their own queues.',
@@ -252,9 +239,7 @@ const retryCommand = command({
   },
 });
 
-const forgetCommand = command({
-  name: 'failed forget',
-  summary: 'Deletes failed jobs by id or by filter.',
+export const forgetCommand = command({
   details: ['A filter needs --force.'],
   options: { ...BY_ID_OPTIONS, ...FILTER_OPTIONS, dryRun: DRY_RUN, force: FORCE },
   async run({ queue: name, ids, dryRun, force, ...flags }, context) {
@@ -279,9 +264,7 @@ const forgetCommand = command({
   },
 });
 
-const flushCommand = command({
-  name: 'failed flush',
-  summary: 'Deletes the failed jobs of queues.',
+export const flushCommand = command({
   options: { ...OPTIONS, olderThan: olderThanOption('failed'), force: FORCE },
   async run({ queues, olderThan, force }, context) {
     const { terminal, connections } = context;
@@ -301,15 +284,6 @@ const flushCommand = command({
     return isComplete ? 0 : 1;
   },
 });
-
-export const FAILED_COMMANDS = [
-  summaryCommand,
-  listCommand,
-  showCommand,
-  retryCommand,
-  forgetCommand,
-  flushCommand,
-];
 
 /** Plain jobs can be retried while the state store is down. */
 async function queuesWithOwedUndos(from: Queue, { terminal }: CommandContext): Promise<string[]> {

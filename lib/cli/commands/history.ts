@@ -16,8 +16,6 @@ import { formatJobs } from '../terminal.js';
 import { explainEmpty } from '../unsearched.js';
 
 export const historyClearCommand = command({
-  name: 'history clear',
-  summary: 'Deletes the statuses and results of finished tracked jobs.',
   details: ['Failed jobs can still be retried afterwards. To delete them, use `failed flush`.'],
   options: {
     connection: CONNECTION,

@@ -113,8 +113,6 @@ async function* select(
 }
 
 export const jobShowCommand = command({
-  name: 'job show',
-  summary: 'Shows jobs by id or unique key, and says why they wait.',
   details: [
     'A tracked job also has its progress, result, starts, log and output. A key finds the job that has it, or else the',
     'last tracked job that had it. The CLI cannot tell which arguments are sensitive, so it shows none by default.',
@@ -207,8 +205,6 @@ function describeStarts(history: JobStartHistory): string {
 const SEARCH_MS = 5_000;
 
 export const jobSearchCommand = command({
-  name: 'job search',
-  summary: 'Finds jobs by unique key, name, group, metadata, error, text or time.',
   details: ['It reads running, failed, finished, delayed and then ready jobs, and says where it stopped.'],
   options: {
     connection: CONNECTION,
@@ -254,8 +250,6 @@ export const jobSearchCommand = command({
 });
 
 export const jobCancelCommand = command({
-  name: 'job cancel',
-  summary: 'Cancels jobs by id or unique key.',
   details: [
     'A waiting job never runs. The signal of a running tracked job aborts, and the job is not retried.',
   ],
@@ -281,8 +275,6 @@ export const jobCancelCommand = command({
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
 
 export const jobRescheduleCommand = command({
-  name: 'job reschedule',
-  summary: 'Gives waiting jobs a new due time, by id or unique key.',
   details: ['Pass --delay=0 to run a delayed job now.'],
   options: {
     ...options,

@@ -12,7 +12,7 @@ import { integer, must } from '../../internal/options.js';
 import { secondsIn } from '../../internal/typed-times.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT } from '../../module/configuration/option.js';
-import { type Command, command, type CommandContext } from '../command.js';
+import { command, type CommandContext } from '../command.js';
 import { formatLimits, LARGEST_GROUPS } from '../limit-report.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
 import { countQueues, listQueues, warnOfEmptyQueues } from '../queue-counts.js';
@@ -57,9 +57,7 @@ function limitsIn(prefix: string, concurrency?: number | typeof NONE, text?: str
   };
 }
 
-const showCommand = command({
-  name: 'limits show',
-  summary: 'Shows the limits of queues, their overrides, and their largest and paused groups.',
+export const showCommand = command({
   options: {
     connection: CONNECTION,
     queues: queuesOption('all queues that have jobs, recent failures or an entry in `limits`'),
@@ -82,9 +80,7 @@ const showCommand = command({
   },
 });
 
-const setCommand = command({
-  name: 'limits set',
-  summary: 'Overrides limits of queues for all workers.',
+export const setCommand = command({
   details: [
     'The override survives restarts and deploys, until `limits reset`. The value none lifts a limit.',
   ],
@@ -118,15 +114,11 @@ const setCommand = command({
   },
 });
 
-const resetCommand = command({
-  name: 'limits reset',
-  summary: 'Removes the overrides of queues, so that their configured limits apply again.',
+export const resetCommand = command({
   options: { connection: CONNECTION, queues: queuesOption(REQUIRED) },
   run: ({ queues }, context) =>
     change(required('queue', queues), context, (limits, name) => limits.reset(name)),
 });
-
-export const LIMIT_COMMANDS: readonly Command[] = [showCommand, setCommand, resetCommand];
 
 async function open({ connections }: CommandContext): Promise<Queue> {
   const queue = await connections.openJobs();

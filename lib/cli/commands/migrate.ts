@@ -7,8 +7,6 @@ import { warnOfOtherTables } from '../locations.js';
 import { CONNECTION } from '../options.js';
 
 export const migrateCommand = command({
-  name: 'migrate',
-  summary: "Creates or upgrades the queue's SQL tables.",
   details: [
     'It is safe to run on every deploy, even from several processes at once. Older code works with newer',
     'tables, so migrate before you start the new workers. Run the output of --sql on one connection.',

@@ -30,8 +30,6 @@ const PERIODS = 6;
 const BREAKDOWN_ROWS = 5;
 
 export const workersCommand = command({
-  name: 'workers',
-  summary: 'Lists the live workers, or the jobs that they are running.',
   details: [
     'It needs `monitoring`. Each worker reports every 5 to 10 seconds, and a killed worker disappears from the list within a minute.',
   ],
@@ -172,8 +170,6 @@ function breakdownTable(breakdown: Breakdown): string[] {
 }
 
 export const metricsClearCommand = command({
-  name: 'metrics clear',
-  summary: 'Deletes the history that `stats --since` shows.',
   options: { connection: CONNECTION, queues: queuesOption(REQUIRED), force: FORCE },
   async run({ queues, force }, { terminal, connections }) {
     const names = required('queue', queues);

@@ -18,8 +18,6 @@ import { noteWaitingJobs } from './steps.js';
 const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
 
 export const moveCommand = command({
-  name: 'move',
-  summary: 'Moves jobs from one connection to another.',
   details: [
     'Moves ready jobs, and delayed jobs if the source can list them. Jobs keep their id, attempts, push time,',
     'metadata and arguments if the destination supports them. Each job is stored at the destination before',

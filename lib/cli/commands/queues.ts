@@ -34,16 +34,12 @@ const options = {
 };
 
 export const pauseCommand = command({
-  name: 'pause',
-  summary: 'Pauses queues, or one of their groups, for all workers.',
   details: ['Running jobs finish, and producers can still push. A pause lasts across restarts.'],
   options,
   run: ({ queues, group }, context) => pauseOrResume('pause', required('queue', queues), group, context),
 });
 
 export const resumeCommand = command({
-  name: 'resume',
-  summary: 'Resumes paused queues, or one of their groups.',
   options,
   run: ({ queues, group }, context) => pauseOrResume('resume', required('queue', queues), group, context),
 });
@@ -85,8 +81,6 @@ async function pauseOrResume(
 }
 
 export const clearCommand = command({
-  name: 'clear',
-  summary: 'Deletes the ready, delayed and parked jobs of queues, or of one of their groups.',
   details: ['Running jobs and failed jobs are kept. To delete failed jobs, use `failed flush`.'],
   options: {
     ...options,

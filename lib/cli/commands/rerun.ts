@@ -15,8 +15,6 @@ interface Rerun {
 }
 
 export const jobRerunCommand = command({
-  name: 'job rerun',
-  summary: 'Runs finished jobs again, and prints the ids that will run.',
   details: [
     'A failed job is retried under its id. A job that has succeeded or was cancelled runs as a copy, which needs',
     '`track: { args: true }`. New arguments need the class of the job, so call admin.rerun() in the application for those.',

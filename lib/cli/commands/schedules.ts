@@ -20,9 +20,7 @@ const options = {
   name: { ...TEXT, flag: 'name', takes: 'name', summary: 'The name of the schedule.', defaultText: REQUIRED },
 };
 
-const listCommand = command({
-  name: 'schedules list',
-  summary: 'Lists schedules with their next run times and recent outcomes.',
+export const listCommand = command({
   details: ['A schedule from code is listed once a worker that declares it has started. Times are in UTC.'],
   options: {
     connection: CONNECTION,
@@ -77,9 +75,7 @@ function rowOf(schedule: Schedule): string[] {
   );
 }
 
-const showCommand = command({
-  name: 'schedules show',
-  summary: 'Shows a schedule and the outcomes of its last ten jobs.',
+export const showCommand = command({
   options,
   async run(flags, context) {
     const { terminal } = context;
@@ -100,14 +96,12 @@ const showCommand = command({
   },
 });
 
-const pauseCommand = switchCommand('pause', 'Stops a schedule from firing in all workers.');
-const resumeCommand = switchCommand('resume', 'Resumes a schedule at its next due time.');
+export const pauseCommand = switchCommand('pause');
+export const resumeCommand = switchCommand('resume');
 
-function switchCommand(action: 'pause' | 'resume', summary: string): Command {
+function switchCommand(action: 'pause' | 'resume'): Command {
   const state = action === 'pause' ? 'paused' : 'resumed';
   return command({
-    name: `schedules ${action}`,
-    summary,
     options,
     async run(flags, context) {
       const { connection, schedules, name } = await find(flags.name, context);
@@ -119,9 +113,7 @@ function switchCommand(action: 'pause' | 'resume', summary: string): Command {
   });
 }
 
-const runCommand = command({
-  name: 'schedules run',
-  summary: 'Pushes the job of a schedule now.',
+export const runCommand = command({
   details: [
     'The next due time does not change. For a schedule from code, a worker that declares it pushes the job.',
   ],
@@ -144,9 +136,7 @@ const runCommand = command({
   },
 });
 
-const removeCommand = command({
-  name: 'schedules remove',
-  summary: 'Deletes a schedule, but not the jobs that it has pushed.',
+export const removeCommand = command({
   options: { ...options, force: FORCE },
   async run(flags, context) {
     const { terminal } = context;
@@ -162,15 +152,6 @@ const removeCommand = command({
     return 0;
   },
 });
-
-export const SCHEDULE_COMMANDS = [
-  listCommand,
-  showCommand,
-  pauseCommand,
-  resumeCommand,
-  runCommand,
-  removeCommand,
-];
 
 async function open({ connections }: CommandContext) {
   const queue = await connections.open('`schedules`');

@@ -37,8 +37,6 @@ interface Sample {
 }
 
 export const statsCommand = command({
-  name: 'stats',
-  summary: 'Shows job counts per queue.',
   details: [
     'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
     'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',

@@ -11,9 +11,7 @@ import { explainEmpty } from '../unsearched.js';
 
 const QUEUE = { schema: NAME, flag: 'queue', takes: 'name', default: 'default' };
 
-const waitingCommand = command({
-  name: 'job waiting',
-  summary: 'Lists the parked jobs, which wait between their steps, with the longest wait first.',
+export const waitingCommand = command({
   options: {
     connection: CONNECTION,
     queue: { ...QUEUE, summary: 'The queue of the jobs.' },
@@ -36,9 +34,7 @@ const waitingCommand = command({
   },
 });
 
-const signalCommand = command({
-  name: 'job signal',
-  summary: 'Sends a signal to a job with steps, by id or unique key.',
+export const signalCommand = command({
   options: {
     connection: CONNECTION,
     id: { ...TEXT, flag: 'id', takes: 'id', summary: 'The id of the job.' },
@@ -77,9 +73,7 @@ const signalCommand = command({
   },
 });
 
-const owingCommand = command({
-  name: 'job owing',
-  summary: 'Lists the jobs of all queues that have an unfinished undo, oldest first.',
+export const owingCommand = command({
   options: { connection: CONNECTION, ...pageOptions('jobs') },
   async run({ limit, cursor }, context) {
     const { terminal, connections } = context;
@@ -109,9 +103,7 @@ const UNDO_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
   duplicate: 'undos not retried, because another job has its unique key',
 };
 
-const undoCommand = command({
-  name: 'job undo',
-  summary: 'Retries the unfinished undos of jobs, and runs no other step.',
+export const undoCommand = command({
   details: ['A failed job becomes a cancelled one. To also run the job again, use `failed retry` instead.'],
   options: { connection: CONNECTION, ids: IDS },
   async run({ ids }, context) {
@@ -130,9 +122,7 @@ const undoCommand = command({
   },
 });
 
-const forgetCommand = command({
-  name: 'job forget-steps',
-  summary: 'Deletes the steps and unfinished undos of jobs that have ended.',
+export const forgetCommand = command({
   details: ['The unfinished undos never run, and a retry of a failed job repeats every step.'],
   options: { connection: CONNECTION, ids: IDS, force: FORCE },
   async run({ ids, force }, context) {
@@ -153,8 +143,6 @@ const forgetCommand = command({
     return jobs.every(({ forgotten }) => forgotten) ? 0 : 1;
   },
 });
-
-export const STEPS_COMMANDS = [waitingCommand, signalCommand, owingCommand, undoCommand, forgetCommand];
 
 function parseData(text: string | undefined): unknown {
   try {

@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
+import type { HelpRow } from '../../internal/help-text.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import {
   checkOption,
@@ -78,27 +79,10 @@ export function usageOf({ flag, variable, takes }: Option): string {
   return `${name}${takes === undefined ? '' : `=<${takes}>`}`;
 }
 
-type HelpRow = readonly [usage: string, description: string];
-
 export const HELP_FLAG: HelpRow = ['--help', 'Show this help.'];
 
 export function helpRow(option: Option): HelpRow {
   const { flag, variable, summary } = option;
   const alternative = flag === undefined || variable === undefined ? '' : ` [${variable}]`;
   return [usageOf(option), `${summary}${alternative} Default: ${describeDefault(option)}.`];
-}
-
-export function helpColumns(rows: readonly HelpRow[]): string {
-  const width = Math.max(...rows.map(([usage]) => usage.length)) + 2;
-  return rows.map(([usage, description]) => `  ${usage.padEnd(width)}${description}`).join('\n');
-}
-
-export function exitCodeHelp(success: string, failure: string): string {
-  return `Exit codes:\n${helpColumns([
-    ['0', success],
-    ['1', failure],
-    ['64', 'Invalid flags or configuration, or an outdated schema.'],
-    ['69', 'The server is unreachable.'],
-    ['70', 'Internal error.'],
-  ])}\n`;
 }

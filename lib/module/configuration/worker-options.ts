@@ -1,9 +1,10 @@
 import * as v from 'valibot';
 import { NAME_PATTERN, QueueConfigurationException } from '../../contract/index.js';
+import { exitCodeHelp, helpColumns } from '../../internal/help-text.js';
 import { finite, integer, knownOptions, must, parseOptions, positive } from '../../internal/options.js';
 import { adviceFor } from '../../jobs/index.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
-import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
+import { HELP_FLAG, helpRow } from './flags.js';
 import {
   checkOption,
   choiceOf,
