@@ -9,7 +9,7 @@ import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import type { JobOwner } from '../jobs/index.js';
-import { byHook, type Feature, TelemetryGuard } from '../queue/index.js';
+import { byHook, TelemetryGuard } from '../queue/index.js';
 import { Chunks } from './chunks/chunks.js';
 import { warnOfChunksUnderRates } from './chunks/rate-warning.js';
 import { RunAlone } from './crashes/run-alone.js';
@@ -316,9 +316,7 @@ export class QueueWorker {
 
   async #run(): Promise<WorkerResult> {
     const { connection, sender } = this.#context;
-    const { queues, concurrency } = this.#options;
     connection.assertDelivers();
-    this.#log.worker('log', 'worker.started', { queues, concurrency, ...connection.keyring.report });
     this.#observeQueues();
     const drained = await Promise.race([this.#fetchAndDrain(), this.#earlyResult.promise]);
     // A forced stop stays forced, even if all the aborted handlers ended in time.
@@ -383,7 +381,7 @@ export class QueueWorker {
     this.#waiting = waiting;
     this.#fetchLoop = new FetchLoop(context, this.#log);
     this.#alone.join(this.#stopped.signal);
-    const result = await this.#fetchLoop.run(() => features.forEach(this.#startTasks));
+    const result = await this.#fetchLoop.run(() => this.#onConnected());
     this.#stopping.abort();
     // Handlers that ignored their timeout may never end.
     if (this.#slots.abandoned > 0) this.#startShutdownTimer();
@@ -392,10 +390,15 @@ export class QueueWorker {
     return this.#failure ?? result;
   }
 
-  readonly #startTasks = (feature: Feature): void => {
-    if (feature.whileFetching) void this.#background.track(feature.whileFetching(this.#stopping.signal));
-    void runPeriodicTask(feature, this.#stopped.signal, this.#log);
-  };
+  #onConnected(): void {
+    const { connection, features } = this.#context;
+    const { queues, concurrency } = this.#options;
+    this.#log.worker('log', 'worker.started', { queues, concurrency, ...connection.keyring.report });
+    for (const feature of features) {
+      if (feature.whileFetching) void this.#background.track(feature.whileFetching(this.#stopping.signal));
+      void runPeriodicTask(feature, this.#stopped.signal, this.#log);
+    }
+  }
 
   #receive(job: QueuedJob, reservedAt: number, onFree?: () => void): Delivery {
     const delivery = new Delivery(this.#context, job, reservedAt);

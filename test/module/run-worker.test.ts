@@ -381,6 +381,24 @@ describe('signals', () => {
     expect(run.log.event('worker.forced')).toEqual([]);
   });
 
+  test('says that it has started only when the server has responded', async () => {
+    const response = Promise.withResolvers<void>();
+    let tries = 0;
+    const slow: BackendFactory = async (context) =>
+      Object.assign(await memory()(context), {
+        connect: () => ((tries += 1) === 1 ? Promise.reject(new ConnectionFailed('down')) : response.promise),
+      });
+    const run = start(application(slow));
+    await eventually('the second try', () => tries === 2);
+    const early = run.log.event('worker.started');
+    response.resolve();
+    await untilLogged(run, 'worker.started');
+    process.emit('SIGTERM');
+    expect(await run.ended).toBe(0);
+    expect(early).toEqual([]);
+    expect(run.log.event('worker.started')).toHaveLength(1);
+  });
+
   test('a worker inside the application is not started in a worker process', async () => {
     @Module({
       imports: [KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: {} })],
