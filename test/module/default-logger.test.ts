@@ -11,6 +11,7 @@ const { isTTY } = process.stdout;
 afterEach(() => {
   process.stdout.isTTY = isTTY;
   vi.restoreAllMocks();
+  vi.unstubAllEnvs();
 });
 
 function written(message: unknown, { isTerminal }: { isTerminal: boolean }): string {
@@ -58,6 +59,39 @@ test('in a terminal, a worker writes one line per event, unless the logger wants
   const custom = { log() {}, warn() {}, error: vi.fn() };
   fail(custom);
   expect(custom.error.mock.calls[0][0]).toMatchObject({ event: 'worker.not-started', exitCode: 64 });
+});
+
+test.for([
+  // A worker process on a server, where NODE_ENV is often not set.
+  { logger: 'default', env: {}, form: 'json' },
+  { logger: 'default', env: { FORCE_COLOR: '0' }, form: 'json' },
+  { logger: 'default', env: { NODE_ENV: 'production', FORCE_COLOR: '1' }, form: 'json' },
+  { logger: 'default', env: { NODE_ENV: 'development' }, form: 'sentence' },
+  // `concurrently` in a terminal.
+  { logger: 'default', env: { FORCE_COLOR: '3' }, form: 'sentence' },
+  // A worker inside an application with Nest's own logger.
+  { logger: 'application', env: {}, form: 'sentence' },
+  { logger: 'application', env: { NODE_ENV: 'development' }, form: 'sentence' },
+  { logger: 'application', env: { NODE_ENV: 'production' }, form: 'object' },
+])('piped, the $logger logger with $env writes: $form', ({ logger, env, form }, { onTestFinished }) => {
+  const before = Reflect.get(Logger, 'staticInstanceRef');
+  onTestFinished(() => Logger.overrideLogger(before));
+  process.stdout.isTTY = false;
+  for (const name of ['NODE_ENV', 'FORCE_COLOR']) vi.stubEnv(name, env[name]);
+  const write = vi.spyOn(process.stderr, 'write').mockImplementation(() => true);
+  Logger.overrideLogger(logger === 'default' ? defaultLogger() : new ConsoleLogger());
+  const error = Object.assign(new Error('broken'), { stack: 'Error: broken\n    at inner\n    at outer' });
+
+  new WorkerLog(new NestWorkerLogger(), 'ledger', 'host:1').worker(
+    'error',
+    'worker.defect',
+    errorFields(error),
+  );
+
+  const text = write.mock.calls.map(([chunk]) => chunk).join('');
+  const textForm = text.includes('{') ? 'object' : 'sentence';
+  expect(text.startsWith('{') ? 'json' : textForm).toBe(form);
+  expect(text).toMatch(mentions('worker.defect', 'ledger', 'broken', 'inner', 'outer'));
 });
 
 test('debug entries of jobs follow the logger that the application has at that time', async ({

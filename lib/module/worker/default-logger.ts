@@ -40,12 +40,13 @@ export class NestWorkerLogger extends Logger {
     super.error(this.#forTarget(entry));
   }
 
-  /** A person who reads Nest's own logger in a terminal gets a sentence. Every other logger gets the fields. */
+  /** Nest's own text logger gets a sentence, except for the collected logs of production. Every other logger gets the fields. */
   #forTarget(entry: object | string): object | string {
-    if (typeof entry === 'string' || !process.stdout.isTTY) return entry;
+    if (typeof entry === 'string') return entry;
     const target = this.localInstance as { readonly options?: { readonly json?: boolean } } | undefined;
     const isText = target?.options?.json !== true && target?.constructor === ConsoleLogger;
-    return isText ? lineOf(entry as LogFields) : entry;
+    const wantsSentence = isText && (process.stdout.isTTY || process.env['NODE_ENV'] !== 'production');
+    return wantsSentence ? lineOf(entry as LogFields) : entry;
   }
 }
 
@@ -69,8 +70,13 @@ function lineOf(entry: LogFields): string {
     const isCut = typeof value === 'object' && text.length > MAX_FIELD_LENGTH;
     return `${name}=${isCut ? `${text.slice(0, MAX_FIELD_LENGTH)}…` : text}`;
   });
-  const frame = typeof stack === 'string' ? /^ +(at .*)/m.exec(stack)?.[1] : undefined;
-  return printable(`${sentence} (${fields.join(' ')})${frame === undefined ? '' : ` ${frame}`}`);
+  return printable([`${sentence} (${fields.join(' ')})`, ...framesOf(stack)].join(' '));
+}
+
+/** A terminal shows only the first frame. Other output may be a server's log, and so the only record of the stack. */
+function framesOf(stack: unknown): string[] {
+  const frames = typeof stack === 'string' ? (stack.match(/(?<=^ +)at .*/gm) ?? []) : [];
+  return process.stdout.isTTY ? frames.slice(0, 1) : frames;
 }
 
 function textOf(value: unknown): string {
@@ -78,12 +84,22 @@ function textOf(value: unknown): string {
   return typeof value === 'object' ? JSON.stringify(value) : String(value);
 }
 
-/** The logger of a standalone worker. It writes each entry on one line, as JSON unless the output is a terminal. */
+/** The logger of a standalone worker. It writes each entry on one line, as JSON unless a developer reads it. */
 export function defaultLogger(): ConsoleLogger {
-  if (process.stdout.isTTY) return new ConsoleLogger();
+  if (isReadByDeveloper()) return new ConsoleLogger();
   return 'printAsJson' in ConsoleLogger.prototype
     ? new ConsoleLogger({ json: true })
     : new Nest10JsonLogger();
+}
+
+/**
+ * Many servers set no NODE_ENV, so a pipe without it must get JSON. A tool that passes the output on to a terminal, such as
+ * `concurrently`, says so with FORCE_COLOR.
+ */
+function isReadByDeveloper(): boolean {
+  const { NODE_ENV: environment, FORCE_COLOR: color = '0' } = process.env;
+  if (process.stdout.isTTY) return true;
+  return environment ? environment === 'development' : !['0', 'false'].includes(color);
 }
 
 function oneLine(message: unknown): string {
