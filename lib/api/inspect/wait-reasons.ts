@@ -15,12 +15,13 @@ import { Debouncer } from '../../features/debounce/index.js';
 import { limitPauseIn, Limits, pauseAge, queuePauseIn } from '../../features/limits/index.js';
 import type { WorkerInfo } from '../../features/monitoring/index.js';
 import { describeWait, Steps } from '../../features/steps/index.js';
-import { formatCount, formatJobs, formatWhen } from '../../internal/format.js';
+import type { JobRecord } from '../../features/tracking/index.js';
+import { formatAge, formatCount, formatJobs, formatWhen } from '../../internal/format.js';
 import { ignoreOutage, jobIn, type QueueConnection } from '../../queue/index.js';
 import { slotsFor, workersOf } from './fleet.js';
-import type { JobSummary } from './job-summary.js';
+import { type JobSummary, Summarizer } from './job-summary.js';
 import { limitCause } from './limit-causes.js';
-import type { Located } from './locate.js';
+import { locate, type Located, summaryOfLocated } from './locate.js';
 import { pagesOf, queuedSource } from './scan.js';
 import { describeRejection } from './stuck-steps.js';
 
@@ -34,6 +35,8 @@ export interface WaitReason {
   readonly message: string;
   /** The queues of the other jobs that the message names. */
   readonly queues?: readonly (string | null)[];
+  /** The earlier job of its chain that the job waits for, if `explain()` can find that one. */
+  readonly job?: Pick<JobSummary, 'id' | 'name' | 'queue'>;
 }
 
 interface Facts {
@@ -104,8 +107,12 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
     if (waiting?.template.body.id === job.id)
       return reason('debounced', `It is debounced, and is due ${formatWhen(new Date(waiting.dueAt))}.`);
   }
+  if (!stored && record?.follows && record.run === undefined) return chainReasons(connection, record.follows);
+  // The recorded delay of a chain's later job includes the delays before it. So it counts only for a job that cannot be looked up.
+  const isOutOfSight = !stored && (!canBrowse(connection.backend) || record?.uniqueKey !== undefined);
   const recordedDueAt = (status?.record?.updatedAt ?? 0) + (record?.delaySeconds ?? 0) * 1_000;
-  const runAt = job.runAt ?? (!stored && recordedDueAt > (status?.now ?? 0) ? new Date(recordedDueAt) : null);
+  const runAt =
+    job.runAt ?? (isOutOfSight && recordedDueAt > (status?.now ?? 0) ? new Date(recordedDueAt) : null);
   if (runAt !== null) {
     if (marksOf(stored?.header).postponedRounds > 0)
       return reason(
@@ -126,6 +133,49 @@ async function ownReasons(connection: QueueConnection, { job, located, node }: F
     ? 'the running job that has its unique key'
     : 'an earlier job of its chain';
   return reason('not-queued', `It is not in its queue. It waits for ${earlier}, or its queue was cleared.`);
+}
+
+/** For a later job of a chain that has not started, and that was not found in its queue. */
+async function chainReasons(
+  connection: QueueConnection,
+  { id, queue, delaySeconds }: NonNullable<JobRecord['follows']>,
+): Promise<WaitReason[]> {
+  const earlier = summaryOfLocated(
+    await locate(connection, { id, queue }),
+    new Summarizer(connection, false, false),
+  );
+  const { driver, capabilities } = connection.backend;
+  if (earlier?.state === 'succeeded') {
+    if (capabilities.browse)
+      return reason(
+        'not-queued',
+        'The earlier job of its chain has succeeded, but this one is not in its queue. That queue may have been cleared.',
+      );
+    const dueAt = Number(earlier.finishedAt) + delaySeconds * 1_000;
+    return dueAt > Date.now()
+      ? reason('delayed', `It is delayed, and is due ${formatWhen(new Date(dueAt))}.`)
+      : [];
+  }
+  if (earlier === null) {
+    const doubt = capabilities.browse
+      ? 'That job has no status and is not in its queue, so it waits for its own turn or was cleared.'
+      : `That job has no status, so the ${driver} backend cannot tell whether it has run.`;
+    return reason('not-queued', `It runs after the job ${id} of its chain. ${doubt}`);
+  }
+  const { name, state } = earlier;
+  const sentences = [
+    `It waits for the earlier job of its chain, ${name} (${id}).`,
+    state === 'failed' && 'That job has failed, so this one runs only after a retry of it.',
+    delaySeconds > 0 && `It is then delayed by ${formatAge(delaySeconds)}.`,
+  ];
+  return [
+    {
+      code: 'not-queued',
+      message: sentences.filter(Boolean).join(' '),
+      queues: [queue],
+      job: { id, name, queue },
+    },
+  ];
 }
 
 /** A limit that is reached now says nothing about a job that is due later, but a pause does. */
