@@ -322,13 +322,13 @@ describe('a crash', () => {
     ]);
   });
 
-  test('of a worker with two queues is one finding, also while jobs wait in the second', async () => {
+  test('of a worker with two queues is one finding for each queue whose jobs it holds up', async () => {
     const staged = await stage();
     await staged.push('hang', 2);
     (await staged.work(3, { queues: [staged.site.name, 'mail'] })).kill();
     await staged.push('0', 1, { queue: 'mail' });
     await pass(25);
-    expect(await levelsOf(staged)).toEqual(['stalled: warning']);
+    expect(await levelsOf(staged)).toEqual(['no-worker: warning', 'stalled: warning']);
   });
 
   test('hides neither a pause nor a loop of crashes in another queue', async () => {

@@ -4,6 +4,7 @@ import { SLOW_MS } from '../../contract/request-timing.js';
 import type { Fleet, WorkerInfo } from '../../features/monitoring/index.js';
 import { formatCount, formatJobs, formatMs, formatWhen } from '../../internal/format.js';
 import { firstJobs, type JobSummary, stalledAmong, watches } from '../inspect/index.js';
+import { type Abandoned, abandonedJobs, abandonedQueues, earlierCrash } from './abandoned-queues.js';
 import { quotedList, sentences } from './evidence.js';
 import { aboutJobs, linkTo, type Scope } from './finding.js';
 import { eventIn, type Found } from './repeats.js';
@@ -26,9 +27,12 @@ export async function checkWorkers(scope: Scope): Promise<Found[]> {
   const deployments = [...new Set(silent.map((worker) => queuesOf(worker).join()))].map((queues) =>
     silent.filter((worker) => queuesOf(worker).join() === queues),
   );
+  const abandoned = await abandonedQueues(scope, fleet);
   const findings = [
+    ...(await abandonedJobs(scope, abandoned)),
     ...(await stalledJobs(scope, fleet)),
-    ...deployments.flatMap((each) => silentWorkers(each, fleet.workers)),
+    ...deployments.flatMap((each) => silentWorkers(each, fleet.workers, abandoned)),
+    ...earlierCrash(scope, abandoned),
     ...slowConnections(workers),
     ...pausedWorkers(workers.filter(({ state }) => state === 'paused')),
   ];
@@ -37,11 +41,17 @@ export async function checkWorkers(scope: Scope): Promise<Found[]> {
 
 const queuesOf = ({ queues }: WorkerInfo): string[] => queues.map(({ name }) => name).sort();
 
-function silentWorkers(silent: readonly WorkerInfo[], listed: readonly WorkerInfo[]): Found[] {
+function silentWorkers(
+  silent: readonly WorkerInfo[],
+  listed: readonly WorkerInfo[],
+  abandoned: Abandoned,
+): Found[] {
   const [last] = silent.toSorted((a, b) => Number(b.seenAt) - Number(a.seenAt));
-  // A crash is history once the worker has left the list, unless its replacements die too.
+  if (last === undefined) return [];
+  // A crash is history once the worker has left the list, unless it has no successor, or its successors die too.
+  const isMissed = queuesOf(last).some((queue) => abandoned.recently.has(queue));
   const isLoop = silent.filter(({ startedAt }) => silent.some(({ seenAt }) => seenAt < startedAt)).length > 1;
-  if (!last || (!isLoop && !listed.includes(last))) return [];
+  if (!isMissed && !isLoop && !listed.includes(last)) return [];
   const { name, seenAt, appVersion, running, memoryBytes, eventLoopDelayMs } = last;
   const report = sentences(
     `stopped reporting ${formatWhen(seenAt)}${silent.length > 1 ? `, and so did ${silent.length - 1} more before it` : ''}`,
@@ -51,7 +61,11 @@ function silentWorkers(silent: readonly WorkerInfo[], listed: readonly WorkerInf
       `Before that, its event loop was blocked for ${formatMs(eventLoopDelayMs)}`,
   );
   // In a loop, its jobs are often not stalled, because the next worker has them already.
-  const message = sentences(report, isLoop && describeSuspect(last.jobs));
+  const message = sentences(
+    report,
+    isLoop && describeSuspect(last.jobs),
+    isMissed && 'No worker has taken its place',
+  );
   return [
     {
       ...(isLoop ? problem : warning)(`worker ${name}`, message, isLoop ? END_LOOP : REVIVE),

@@ -29,9 +29,11 @@ import {
   type Unmerged,
 } from './metrics.js';
 import { hourIdOf, Recorder, unmergedOf } from './recorder.js';
+import { leftNow, NOT_LEFT, WATCHED_QUEUES, type WatchedQueue, watchedNow } from './watched-queues.js';
 import {
   Heartbeat,
   LISTED_MS,
+  servedQueues,
   TICK_MS,
   type WorkerInfo,
   workerInfoOf,
@@ -46,7 +48,6 @@ const STOP_WAIT_MS = 5_000;
 const QUEUES = 'queues';
 /** The workers of the BullMQ classes always note their queues. This separate record does not turn monitoring on. */
 export const BULLMQ_QUEUES = 'bullmq-queues';
-const MAX_QUEUES = 5_000;
 /** These records can have tens of kilobytes, and a large reply would block Redis. */
 const READ_SIZE = 25;
 
@@ -81,8 +82,7 @@ export class Monitoring implements WorkerFeature {
   readonly #activity: Records<ActivityRecord>;
   /** The histories of many queues share one read of the workers. */
   #shared: { readonly fleet: Promise<Fleet>; readonly until: number } | null = null;
-  /** When workers watched each queue. Backends forget empty queues, and brokers list none. */
-  readonly #queues: Records<[queue: string, lastHour: number, sinceMs: number][]>;
+  readonly #queues: Records<readonly WatchedQueue[]>;
 
   constructor(connection: QueueConnection) {
     const client = () => connection.state('Monitoring');
@@ -109,11 +109,7 @@ export class Monitoring implements WorkerFeature {
       schema: v.object({ periods: list, merged: list, interrupted: list }),
       storage,
     });
-    this.#queues = new Records(client, {
-      kind,
-      schema: v.array(v.tuple([NAME, v.number(), v.number()])),
-      storage,
-    });
+    this.#queues = new Records(client, { kind, schema: WATCHED_QUEUES, storage });
   }
 
   get needsStateStore(): string | undefined {
@@ -142,12 +138,23 @@ export class Monitoring implements WorkerFeature {
       worker.log.worker('warn', 'worker.monitoring-failed', errorFields(error));
     };
     let noted = '';
+    let watched: readonly string[] = [];
     let noting: Promise<void> | undefined;
     const noteQueues = async (): Promise<void> => {
       const { queues } = worker.options;
       const outline = [hourOf(Date.now()), ...queues].join();
-      if (outline !== noted) await this.noteQueues(queues);
-      noted = outline;
+      if (outline === noted || worker.stopping.aborted) return;
+      const dropped = new Set(watched).difference(new Set(queues));
+      watched = [...queues, ...dropped];
+      await this.noteQueues(queues);
+      await this.#leaveQueues(id, [...dropped]);
+      [noted, watched] = [outline, queues];
+    };
+    // The record goes first. Of two workers that stop at once, at least one then sees that it is the last.
+    const leave = async (): Promise<void> => {
+      await Promise.all([heartbeat.end(), noting]);
+      await this.#leaveQueues(id, watched);
+      watched = [];
     };
     let mergeAt = performance.now() + FIRST_MERGE_MS;
     const merge = async (): Promise<void> => {
@@ -176,7 +183,7 @@ export class Monitoring implements WorkerFeature {
       async beforeStop() {
         const operations = [
           recorder.merge().catch(() => recorder.merge()),
-          ...(worker.stopping.aborted ? [heartbeat.end()] : []),
+          ...(worker.stopping.aborted ? [leave()] : []),
         ];
         await Promise.all(operations.map((operation) => within(STOP_WAIT_MS, operation).catch(warn)));
       },
@@ -371,10 +378,10 @@ export class Monitoring implements WorkerFeature {
     await this.#activity.update(queue, (stored) =>
       stored && keepsMarks(stored) ? { ...stored, periods: [], interrupted: [] } : null,
     );
-    const isWatched = workers.some(({ queues }) => queues.some(({ name }) => name === queue));
+    const isWatched = servedQueues(workers).has(queue);
     await this.#queues.update(QUEUES, (stored) => {
       const others = stored?.filter(([name]) => name !== queue);
-      return isWatched ? [[queue, hourOf(Date.now()), Date.now()], ...(others ?? [])] : others;
+      return isWatched ? [[queue, hourOf(Date.now()), Date.now(), NOT_LEFT], ...(others ?? [])] : others;
     });
   }
 
@@ -394,14 +401,21 @@ export class Monitoring implements WorkerFeature {
   }
 
   async noteQueues(queues: readonly string[], record = QUEUES): Promise<void> {
-    const hour = hourOf(Date.now());
-    await this.#queues.update(record, (stored) => {
-      const kept = stored?.filter(([, last]) => last >= hour - hourOf(METRICS_KEPT_MS));
-      const seen = new Map(kept?.map((entry) => [entry[0], entry]));
-      if (queues.every((queue) => (seen.get(queue)?.[1] ?? 0) >= hour)) return undefined;
-      for (const queue of queues) seen.set(queue, [queue, hour, seen.get(queue)?.[2] ?? Date.now()]);
-      return [...seen.values()].sort((a, b) => b[1] - a[1]).slice(0, MAX_QUEUES);
-    });
+    await this.#queues.update(record, (stored) => watchedNow(stored, queues, Date.now()));
+  }
+
+  /** Notes the queues that no other worker watches, so that they are not taken for those of a crashed worker. */
+  async #leaveQueues(workerId: string, queues: readonly string[]): Promise<void> {
+    if (queues.length === 0) return;
+    const others = (await this.#readFleet()).workers.filter(({ id }) => id !== workerId);
+    const left = new Set(queues).difference(servedQueues(others));
+    if (left.size > 0) await this.#queues.update(QUEUES, (stored) => leftNow(stored, left, Date.now()));
+  }
+
+  /** Returns when the last worker of each queue has left it, or `NOT_LEFT`. */
+  async departures(): Promise<Map<string, number>> {
+    const watched = (await this.#queues.read(QUEUES)).value ?? [];
+    return new Map(watched.flatMap(([queue, , , leftAt]) => (leftAt === undefined ? [] : [[queue, leftAt]])));
   }
 }
 

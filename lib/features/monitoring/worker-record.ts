@@ -134,6 +134,12 @@ export function workerInfoOf(
   };
 }
 
+/** Returns the queues that a live worker watches, even if it is paused or stopping. */
+export function servedQueues(workers: readonly WorkerInfo[]): Set<string> {
+  const live = workers.filter(({ state }) => state !== 'silent');
+  return new Set(live.flatMap(({ queues }) => queues.map(({ name }) => name)));
+}
+
 /** Keeps the record of one worker up to date. */
 export class Heartbeat {
   readonly #startedAt = Date.now();
