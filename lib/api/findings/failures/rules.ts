@@ -56,22 +56,29 @@ function failuresWithin(seen: Observed, ms: number): Verdict | null {
   const { now, periods, standouts } = comparison;
   const { failed, succeeded } = now.total;
   // The history also has the failures of jobs that an operator has since retried or deleted.
+  const left = seen.jobs.filter(({ finishedAt }) => Number(finishedAt) >= (periods[0]?.from ?? 0)).length;
   const areLeft =
-    seen.jobs.some(({ finishedAt }) => Number(finishedAt) >= (periods[0]?.from ?? 0)) ||
-    isOngoing(periods, 'failed') ||
-    (!listsFailedJobs(seen) && seen.counts.failed !== 0);
+    left > 0 || isOngoing(periods, 'failed') || (!listsFailedJobs(seen) && seen.counts.failed !== 0);
   if (failed === 0 || !areLeft) return null;
   const isMany = rateOf(now.total, 'failed') >= MANY.share || (failed >= MANY.count && ms <= HOUR_MS);
   const hasBrokenClass = now.name.some(
     (row) => row.failed > 0 && row.succeeded === 0 && seen.jobs.some(({ name }) => name === row.value),
   );
-  const needsAttention = hasBrokenClass || (failed >= SEVERAL && (isMany || standouts.length > 0));
+  // A job that an operator retries can fail again, so only a whole list says how many jobs are behind the failures.
+  const jobs = listsFailedJobs(seen) && left > 0 && left < SAMPLE_SIZE ? Math.min(left, failed) : null;
+  // Jobs may be deleted as they fail, so many failures count even if few jobs are left.
+  const areSeveral = (jobs ?? failed) >= SEVERAL || failed >= MANY.count;
+  const needsAttention = hasBrokenClass || (areSeveral && (isMany || standouts.length > 0));
   if (!needsAttention && ms > HOUR_MS) return null;
+  const times = failed === 1 ? 'once' : `${formatCount(failed)} times`;
+  const subject =
+    jobs === null ? `jobs failed permanently ${times}` : `${formatJobs(jobs)} failed permanently`;
+  const stored = Number(seen.counts.failed);
   const text = sentences(
-    `${formatJobs(failed)} failed permanently ${describeSpan(periods)}, and ${formatCount(succeeded)} succeeded`,
+    `${subject} ${describeSpan(periods)}, and ${formatCount(succeeded)} succeeded`,
+    jobs !== null && jobs < failed && `With those that were retried or deleted since, jobs failed ${times}`,
+    stored > 2 * (jobs ?? 0) && `The queue has ${formatJobs(stored, 'failed')} in all`,
     describeCounts(comparison, 'failed'),
-    Number(seen.counts.failed) > 2 * failed &&
-      `The queue has ${formatJobs(Number(seen.counts.failed), 'failed')} in all`,
   );
   return failing(needsAttention, text, comparison, courseOf(comparison, 'failed'));
 }
