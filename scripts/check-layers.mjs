@@ -37,7 +37,7 @@ const LAYERS = {
   'features/schedules': [...FEATURE, 'features/tracking', 'features/keys', 'features/steps', 'cron-parser'],
   'features/steps': [...FEATURE, 'features/tracking', 'features/batches'],
   'features/stored-names': [...FEATURE, 'features/outbox'],
-  api: ['contract', 'jobs', 'encryption', 'state', 'queue', 'features'],
+  api: ['contract', 'jobs', 'encryption', 'state', 'queue', 'features', 'heap-js'],
   'backends/memory': ['contract', 'heap-js'],
   'backends/sync': ['contract'],
   [DRIVERS]: ['ioredis', 'amqplib', '@aws-sdk', 'pg', 'mysql2', 'better-sqlite3'],

@@ -1,6 +1,7 @@
 import { type Queue, queuesWithFailures } from '../api/index.js';
 import { canListQueues, QueueConfigurationException, type QueueCounts } from '../contract/index.js';
 import { nearMiss } from '../internal/near-miss.js';
+import { readEach } from '../queue/index.js';
 import type { Terminal } from './terminal.js';
 
 export interface NamedCounts extends QueueCounts {
@@ -12,11 +13,10 @@ export async function countQueues(
   queue: Queue,
   names: readonly string[] | undefined,
 ): Promise<NamedCounts[]> {
-  const rows: NamedCounts[] = [];
-  // One at a time, to add little load to a busy server.
-  for (const name of names ?? (await listQueues(queue, Infinity)))
-    rows.push({ queue: name, ...(await queue.counts(name)) });
-  return rows;
+  return readEach(queue.connection, names ?? (await listQueues(queue, Infinity)), async (name) => ({
+    queue: name,
+    ...(await queue.counts(name)),
+  }));
 }
 
 /**

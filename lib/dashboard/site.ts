@@ -10,7 +10,7 @@ import {
 import { type QueueCounts, ServerRefused } from '../contract/index.js';
 import { type Fleet, Monitoring, type QueueMetrics } from '../features/monitoring/index.js';
 import { DeadlineExceeded, endsWithin } from '../internal/deadline.js';
-import type { QueueConnection } from '../queue/index.js';
+import { type QueueConnection, readEach } from '../queue/index.js';
 
 const FRESH_MS = 2_000;
 const SLOW_FRESH_MS = 10_000;
@@ -96,17 +96,11 @@ export class Site {
   /** It leaves most of a connection pool to the application. */
   rows(allowsStale = true): Promise<QueueRow[]> {
     const read = async (): Promise<QueueRow[]> => {
-      const names = (await this.admin.queues()).entries();
-      const rows: QueueRow[] = [];
-      const count = async (): Promise<void> => {
-        for (const [index, queue] of names)
-          rows[index] = {
-            queue,
-            ...(await this.cached(['counts', queue], () => this.queue.counts(queue), { allowsStale: false })),
-          };
-      };
-      await Promise.all(Array.from({ length: COUNTS_AT_ONCE }, count));
-      return rows;
+      const rowOf = async (queue: string): Promise<QueueRow> => ({
+        queue,
+        ...(await this.cached(['counts', queue], () => this.queue.counts(queue), { allowsStale: false })),
+      });
+      return readEach(this.connection, await this.admin.queues(), rowOf, COUNTS_AT_ONCE);
     };
     return this.cached('rows', this.#unlessLocked(read), { allowsStale });
   }

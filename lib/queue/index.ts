@@ -7,6 +7,7 @@ export * from './failure-of.js';
 export * from './feature.js';
 export * from './group-order.js';
 export * from './key-sharing.js';
+export * from './many-queues.js';
 export * from './open-transaction.js';
 export * from './prepare-push.js';
 export * from './push-options.js';

@@ -8,6 +8,7 @@ import {
   FEATURE_SETTINGS,
   type FeatureSettings,
   hasStateStore,
+  type StateStore,
   InvalidQueueArgumentException,
   LIMIT,
   type LimitStatus,
@@ -232,6 +233,11 @@ export class QueueConnection implements ObservedConnection {
 
   get hasStateStore(): boolean {
     return this.#state !== null;
+  }
+
+  /** The state store, if it belongs to another connection. */
+  get separateStore(): StateStore | null {
+    return this.isOwnStateStore ? null : (this.#state?.store ?? null);
   }
 
   /** Call this once, with the connection that `stateStoreName` names, before anything uses the state store. */

@@ -16,6 +16,7 @@ import {
   secondsSince,
 } from '../../internal/format.js';
 import { sleep } from '../../internal/time.js';
+import { readEach } from '../../queue/index.js';
 import { describeOwed, owingJobs } from '../inspect/index.js';
 import { describeMissed, QueueSchedules, type Schedule } from '../queue-schedules.js';
 import type { Queue } from '../queue.js';
@@ -234,8 +235,11 @@ export async function checkUndos({ connection, named }: Scope): Promise<Found[]>
 export async function checkSteps({ connection, named, waitedSeconds }: Scope): Promise<Found[]> {
   const steps = connection.feature(Steps);
   const findings: Found[] = [];
-  for (const queue of named ?? (await steps.parking.queues())) {
-    const { jobs, cursor } = await new StepsAdmin(steps).waiting({ queue, limit: MAX_WAITING });
+  const pages = await readEach(connection, named ?? (await steps.parking.queues()), async (queue) => ({
+    queue,
+    ...(await new StepsAdmin(steps).waiting({ queue, limit: MAX_WAITING })),
+  }));
+  for (const { queue, jobs, cursor } of pages) {
     const add = (cause: string, level: typeof problem, count: number, text: string, fix: string): void => {
       const message = `of ${cursor === null ? '' : 'at least '}${formatJobs(count, 'parked')} in "${queue}" ${text}`;
       if (count > 0)

@@ -3,7 +3,7 @@ import { ok, warning } from '../../contract/findings.js';
 import { parseArgument, type QueueCounts, QueueNotAdministrableException } from '../../contract/index.js';
 import { Monitoring } from '../../features/monitoring/index.js';
 import { within } from '../../internal/deadline.js';
-import { type QueueConnection, safeError } from '../../queue/index.js';
+import { type QueueConnection, readEach, safeError } from '../../queue/index.js';
 import {
   DIAGNOSE_OPTIONS,
   type DiagnoseOptions,
@@ -117,11 +117,11 @@ function checksFor(connection: QueueConnection, servers: readonly CheckedServer[
 function scopeOf(connection: QueueConnection, options: DiagnoseOptions, reads: Partial<Scope>): Scope {
   const { queues: named, ...seconds } = parseArgument('findings()', DIAGNOSE_OPTIONS, options);
   const counts = once(async () => {
-    const all = new Map<string, QueueCounts>();
-    // One at a time, to add little load to a busy server.
-    for (const queue of named ?? (await knownQueues(connection)))
-      all.set(queue, await connection.counts(queue));
-    return all;
+    const entryOf = async (queue: string): Promise<[string, QueueCounts]> => [
+      queue,
+      await connection.counts(queue),
+    ];
+    return new Map(await readEach(connection, named ?? (await knownQueues(connection)), entryOf));
   });
   const lastHour = once(async () => connection.feature(Monitoring).histories([...(await counts()).keys()]));
   const fleet = reads.fleet ?? once(() => monitoredFleet(connection));

@@ -11,7 +11,7 @@ import {
 } from '../../contract/index.js';
 import { describeOverride, Limits, pauseAge } from '../../features/limits/index.js';
 import { formatCount, formatJobs } from '../../internal/format.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { type QueueConnection, readEach } from '../../queue/index.js';
 import {
   groupLabels,
   limitCause,
@@ -39,10 +39,8 @@ type GroupFinding = Omit<Found, 'cause'>;
 type GroupPause = Pause & { readonly group: string };
 
 export async function checkInterventions(scope: Scope): Promise<Found[]> {
-  const findings: Found[] = [];
-  // One at a time, to add little load to a busy server.
-  for (const queue of await queuesToRead(scope)) findings.push(...(await findingsOfQueue(scope, queue)));
-  return findings;
+  const queues = await queuesToRead(scope);
+  return (await readEach(scope.connection, queues, (queue) => findingsOfQueue(scope, queue))).flat();
 }
 
 async function queuesToRead({

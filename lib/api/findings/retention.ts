@@ -8,6 +8,7 @@ import {
   Tracker,
 } from '../../features/tracking/index.js';
 import { formatAge, formatCount, formatJobs, secondsSince } from '../../internal/format.js';
+import { readEach } from '../../queue/index.js';
 import { aboutJobs, commandFor, type Scope } from './finding.js';
 import type { Found } from './repeats.js';
 
@@ -31,8 +32,8 @@ export async function checkHistories({ connection, counts }: Scope): Promise<Fou
   const { records } = connection.feature(Tracker);
   const limit = new DefaultCount(records);
   const queues = [...(await counts()).keys()].filter((queue) => records.hasDefaultCount(queue));
-  const findings: Found[] = [];
-  for (const queue of queues) {
+  const findingsOfQueue = async (queue: string): Promise<Found[]> => {
+    const findings: Found[] = [];
     const { maxAgeSeconds } = records.historyOf(queue);
     for (const state of FINISHED_STATES) {
       const oldest = await limit.oldestOfFull(records.groupOf(queue, state));
@@ -46,6 +47,7 @@ export async function checkHistories({ connection, counts }: Scope): Promise<Fou
         ...aboutJobs(connection, 'history-full', queue, state),
       });
     }
-  }
-  return findings;
+    return findings;
+  };
+  return (await readEach(connection, queues, findingsOfQueue)).flat();
 }

@@ -17,7 +17,7 @@ import {
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
 import { type EntriesOf, finite, must, strictOptions } from '../../internal/options.js';
 import { sleep } from '../../internal/time.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { type QueueConnection, readEach } from '../../queue/index.js';
 import { findingOf, forgetSightings, type Observation, type QueueFinding } from './backlog-causes.js';
 import { monitoredFleet, slotsFor, workersOf } from './fleet.js';
 import { groupLabels } from './group-names.js';
@@ -63,25 +63,19 @@ export async function diagnose(
     .feature(Monitoring)
     .isOn()
     .catch(() => false);
-  const suspects: Suspect[] = [];
-  // One at a time, to add little load to a busy server.
-  for (const queue of queues) {
+  const all = await readEach(connection, queues, async (queue): Promise<Suspect> => {
     const before = justCounted?.get(queue) ?? (await connection.counts(queue));
     const isLate = (before.oldestReadySeconds ?? Infinity) >= seconds.waitedSeconds;
-    if (before.paused || (before.ready > 0 && (isLate || isMonitored)))
-      suspects.push({ queue, before, isLate, limits: [] });
-  }
+    return { queue, before, isLate, limits: [] };
+  });
+  const suspects = all.filter(
+    ({ before, isLate }) => before.paused || (before.ready > 0 && (isLate || isMonitored)),
+  );
   const watched = suspects.filter(({ before }) => !before.paused);
   await watchLimits(connection, watched, seconds.observeSeconds);
   const fleet = isMonitored && watched.length > 0 ? await monitoredFleet(connection).catch(() => null) : null;
-  const counted = new Map<string, QueueCounts>();
-  const countAgain = async (queue: string): Promise<QueueCounts> => {
-    const counts = counted.get(queue) ?? (await connection.counts(queue));
-    counted.set(queue, counts);
-    return counts;
-  };
-  const findings: QueueFinding[] = [];
-  for (const suspect of suspects) {
+  const recount = new Recount(connection);
+  const found = await readEach(connection, suspects, async (suspect): Promise<QueueFinding[]> => {
     const { queue, before, isLate, limits } = suspect;
     const workers = fleet && !isNamedLikeOutbox(queue) ? workersOf(queue, fleet.workers) : null;
     const finding = findingOf(connection, {
@@ -89,14 +83,15 @@ export async function diagnose(
       ...seconds,
       workers,
       fleet,
-      after: before.paused ? before : await countAgain(queue),
-      isIgnored: workers !== null && (await areIgnoring(queue, workers, countAgain)),
+      after: before.paused ? before : await recount.of(queue),
+      isIgnored: workers !== null && (await areIgnoring(queue, workers, recount)),
       labelOf: limits[0]?.groups ? await groupLabels(connection, queue) : String,
       interventions: await interventionsOf(connection, suspect),
       points: fleet && isLate && !before.paused ? await lastMinutesOf(connection, queue) : [],
     });
-    if (finding !== null) findings.push({ ...finding, queue });
-  }
+    return finding === null ? [] : [{ ...finding, queue }];
+  });
+  const findings = found.flat();
   const unserved = findings.filter(({ cause }) => cause === 'no-worker').map(({ queue }) => queue);
   forgetSightings(connection, (queue) => queues.includes(queue) && !unserved.includes(queue));
   return findings;
@@ -110,14 +105,11 @@ async function watchLimits(
 ): Promise<void> {
   for (let sample = 0; sample < LIMIT_SAMPLES && watched.length > 0; sample += 1) {
     await sleep((seconds * 1_000) / LIMIT_SAMPLES);
-    for (const { queue, limits, before } of watched)
-      if (needsSample(limits, before.ready))
-        limits.push(
-          await connection
-            .feature(Limits)
-            .report(queue, CHECKED_GROUPS)
-            .catch(() => null),
-        );
+    const unclear = watched.filter(({ limits, before }) => needsSample(limits, before.ready));
+    await readEach(connection, unclear, async ({ queue, limits }) => {
+      const reading = connection.feature(Limits).report(queue, CHECKED_GROUPS);
+      limits.push(await reading.catch(() => null));
+    });
   }
 }
 
@@ -152,12 +144,31 @@ function needsSample(samples: Observation['limits'], ready: number): boolean {
 async function areIgnoring(
   queue: string,
   workers: readonly WorkerInfo[],
-  count: (queue: string) => Promise<QueueCounts>,
+  recount: Recount,
 ): Promise<boolean> {
   if (slotsFor(queue, workers).free === 0) return false;
-  const overdueMs = ((await count(queue)).oldestReadySeconds ?? 0) * 1_000 - FETCH_MS;
+  const overdueMs = ((await recount.of(queue)).oldestReadySeconds ?? 0) * 1_000 - FETCH_MS;
   if (overdueMs < 0 || workers.some(({ seenAt }) => Date.now() - Number(seenAt) < overdueMs)) return false;
-  for (const name of new Set(workers.flatMap(({ queues }) => queues.map((each) => each.name))))
-    if ((await count(name)).reserved !== 0) return false;
+  for (const worker of workers) if (!(await recount.areQueuesIdle(worker))) return false;
   return true;
+}
+
+/** Counts queues at the end of a check, each at most once. */
+class Recount {
+  readonly #counts = new Map<string, Promise<QueueCounts>>();
+  readonly #idle = new Map<WorkerInfo, Promise<boolean>>();
+
+  constructor(private readonly connection: QueueConnection) {}
+
+  of(queue: string): Promise<QueueCounts> {
+    return this.#counts.getOrInsertComputed(queue, () => this.connection.counts(queue));
+  }
+
+  /** Whether no job runs in any queue of the worker. */
+  areQueuesIdle(worker: WorkerInfo): Promise<boolean> {
+    return this.#idle.getOrInsertComputed(worker, async () => {
+      const all = await readEach(this.connection, worker.queues, ({ name }) => this.of(name));
+      return all.every(({ reserved }) => reserved === 0);
+    });
+  }
 }

@@ -1,5 +1,6 @@
 // Merges many lists into one that begins with the newest item. Lists whose places can be compared form a scale, such as the
 // failed jobs of all queues. A cursor has one place for each scale, so it stays short, and new items do not move its page.
+import { Heap } from 'heap-js';
 import * as v from 'valibot';
 import {
   compareStatePlaces,
@@ -8,10 +9,11 @@ import {
   type PlacedQuery,
   type StatePlace,
 } from '../../contract/index.js';
+import { mapInParts } from '../../queue/index.js';
 import { decodeCursor, encodeCursor, scanBudget } from './scan.js';
 
-/** It leaves most of a connection pool to the application. */
-const READS_AT_ONCE = 4;
+const SECOND_READ_SIZE = 25;
+const MOST_SECOND_PAGES = 128;
 const MAX_READ_SIZE = 200;
 
 const CURSOR = v.record(
@@ -39,6 +41,7 @@ export interface MergedPage<Item> {
 class Reader<Item> {
   items: Placed<Item>[] = [];
   mayHaveGaps = false;
+  hasOnlyFirstPage = true;
 
   constructor(
     readonly key: string,
@@ -46,6 +49,10 @@ class Reader<Item> {
     private next: StatePlace | null | undefined,
     private limit: number,
   ) {}
+
+  get hasMore(): boolean {
+    return this.next !== null;
+  }
 
   /** Afterwards, `items` is empty only if the feed has ended. */
   async fill(): Promise<void> {
@@ -57,63 +64,120 @@ class Reader<Item> {
       this.limit = Math.min(MAX_READ_SIZE, this.limit * 4);
     }
   }
+
+  /** Replaces the items with a longer page. No item up to `after` may be left. */
+  readSecondPage(after: StatePlace): Promise<void> {
+    this.hasOnlyFirstPage = false;
+    this.items = [];
+    this.next = after;
+    this.limit = Math.max(this.limit, SECOND_READ_SIZE);
+    return this.fill();
+  }
 }
 
-type Head<Item> = Placed<Item> & { readonly reader: Reader<Item> };
+/** Merges the readers of one scale. */
+class Scale<Item> {
+  /** Has the readers with items, by their first one. */
+  readonly #heap = new Heap<Reader<Item>>((a, b) => this.#compare(a.items[0], b.items[0]));
+  #secondPages = 0;
 
-/** Returns the next item of each scale, newest first. */
-function headsOf<Item>(readers: readonly Reader<Item>[]): Head<Item>[] {
-  const heads = new Map<string, Head<Item>>();
-  for (const reader of readers) {
-    const [first] = reader.items;
-    if (first === undefined) continue;
-    const { scale, isReversed } = reader.feed;
-    const other = heads.get(scale);
-    const comesFirst = !other || compareStatePlaces(first.place, other.place) * (isReversed ? -1 : 1) < 0;
-    if (comesFirst) heads.set(scale, { ...first, reader });
+  constructor(
+    readonly name: string,
+    private readonly readers: readonly Reader<Item>[],
+    private readonly readsAtOnce: number,
+  ) {
+    this.#rebuild();
   }
-  return [...heads.values()].sort((a, b) => (b.at ?? 0) - (a.at ?? 0));
+
+  get isReversed(): boolean {
+    return this.readers[0]?.feed.isReversed === true;
+  }
+
+  get head(): Placed<Item> | undefined {
+    return this.#heap.peek()?.items[0];
+  }
+
+  /** Removes the head. */
+  async advance(): Promise<void> {
+    const reader = this.#heap.pop() as Reader<Item>;
+    const { place } = reader.items.shift() as Placed<Item>;
+    if (reader.items.length === 0 && reader.hasMore && reader.hasOnlyFirstPage)
+      return this.#readSecondPages(place);
+    await reader.fill();
+    if (reader.items.length > 0) this.#heap.push(reader);
+  }
+
+  /**
+   * With many queues, the first pages are short, and a long search would send a request for the second page of each. So the
+   * readers that will run out next read theirs together, all from the same place, which lets them share a request. Their number
+   * doubles each time.
+   */
+  async #readSecondPages(after: StatePlace): Promise<void> {
+    const next = this.readers
+      .filter(({ hasMore, hasOnlyFirstPage }) => hasMore && hasOnlyFirstPage)
+      .sort((a, b) => this.#compare(a.items.at(-1), b.items.at(-1)))
+      .slice(0, Math.min(this.#secondPages + 1, this.readsAtOnce, MOST_SECOND_PAGES));
+    this.#secondPages += next.length;
+    await Promise.all(next.map((reader) => reader.readSecondPage(after)));
+    this.#rebuild();
+  }
+
+  #rebuild(): void {
+    this.#heap.init(this.readers.filter(({ items }) => items.length > 0));
+  }
+
+  /** A missing item comes first. */
+  #compare(a: Placed<Item> | undefined, b: Placed<Item> | undefined): number {
+    if (a === undefined || b === undefined) return Number(b === undefined) - Number(a === undefined);
+    return compareStatePlaces(a.place, b.place) * (this.isReversed ? -1 : 1);
+  }
+}
+
+/** Returns the next item of each scale that has one, newest first. */
+function headsOf<Item>(scales: readonly Scale<Item>[]): { scale: Scale<Item>; head: Placed<Item> }[] {
+  return scales
+    .flatMap((scale) => (scale.head ? { scale, head: scale.head } : []))
+    .sort((a, b) => (b.head.at ?? 0) - (a.head.at ?? 0));
 }
 
 /** Returns a place that comes before an item, and after every item with a newer position. */
-function placeBefore<Item>({ place: [position], reader }: Head<Item>): StatePlace {
-  return reader.feed.isReversed ? [position + 1, ''] : [position, ''];
+function placeBefore([position]: StatePlace, isReversed: boolean): StatePlace {
+  return isReversed ? [position + 1, ''] : [position, ''];
 }
 
 export async function mergeNewest<Item>(
   feeds: ReadonlyMap<string, Feed<Item>>,
   isMatch: (item: Item) => boolean,
   { limit, cursor }: { readonly limit: number; readonly cursor?: string | undefined },
+  readsAtOnce: number,
 ): Promise<MergedPage<Item>> {
   const places: Record<string, StatePlace> = cursor === undefined ? {} : decodeCursor(CURSOR, cursor);
   // A scale that had ended is not in the cursor. What it has by now belongs on the first page.
   const open = [...feeds].filter(([, { scale }]) => cursor === undefined || scale in places);
   const share = Math.ceil(limit / open.length) + 1;
   const readers = open.map(([key, feed]) => new Reader(key, feed, places[feed.scale], share));
-  const unread = readers.values();
-  const fillUnread = async (): Promise<void> => {
-    for (const reader of unread) await reader.fill();
-  };
-  await Promise.all(Array.from({ length: READS_AT_ONCE }, fillUnread));
+  await mapInParts(readers, readsAtOnce, (reader) => reader.fill());
+  const scales = [...Map.groupBy(readers, ({ feed }) => feed.scale)].map(
+    ([name, own]) => new Scale(name, own, readsAtOnce),
+  );
 
   const isSpent = scanBudget();
   const found: Placed<Item>[] = [];
   let scanned = 0;
   while (found.length < limit && !isSpent(scanned)) {
-    const [newest] = headsOf(readers);
+    const [newest] = headsOf(scales);
     if (newest === undefined) break;
-    const { reader, ...placed } = newest;
+    const { scale, head } = newest;
     scanned += 1;
-    if (isMatch(placed.item)) found.push(placed);
-    places[reader.feed.scale] = placed.place;
-    reader.items.shift();
-    await reader.fill();
+    if (isMatch(head.item)) found.push(head);
+    places[scale.name] = head.place;
+    await scale.advance();
   }
 
-  const rest = headsOf(readers).map((head) => {
-    const { scale } = head.reader.feed;
-    return [scale, places[scale] ?? placeBefore(head)];
-  });
+  const rest = headsOf(scales).map(({ scale: { name, isReversed }, head }) => [
+    name,
+    places[name] ?? placeBefore(head.place, isReversed),
+  ]);
   return {
     found,
     scanned,

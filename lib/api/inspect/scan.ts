@@ -73,12 +73,17 @@ export async function* pagesOf<Item extends Scanned>(
       ...(cursor !== undefined && { cursor }),
     });
     yield { jobs: page.jobs, limit, cursor, next: page.cursor };
-    let bytes = 1;
-    for (const { body, failure } of page.jobs)
-      bytes += body.length + (failure?.message.length ?? 0) + (failure?.stack?.length ?? 0);
-    limit = Math.min(MAX_PAGE_SIZE, Math.ceil((PAGE_BYTES * Math.max(page.jobs.length, 1)) / bytes));
+    const fitting = (PAGE_BYTES * Math.max(page.jobs.length, 1)) / (bytesOf(page.jobs) + 1);
+    limit = Math.min(MAX_PAGE_SIZE, Math.ceil(fitting));
     cursor = page.cursor;
   }
+}
+
+export function bytesOf(jobs: readonly Scanned[]): number {
+  let bytes = 0;
+  for (const { body, failure } of jobs)
+    bytes += body.length + (failure?.message.length ?? 0) + (failure?.stack?.length ?? 0);
+  return bytes;
 }
 
 /** Reads all records of the scans. */

@@ -4,7 +4,7 @@ import { Monitoring } from '../../features/monitoring/index.js';
 import { Steps } from '../../features/steps/index.js';
 import { formatJobs, formatWhen } from '../../internal/format.js';
 import type { EntriesOf } from '../../internal/options.js';
-import { hashUniqueKey, type QueueConnection } from '../../queue/index.js';
+import { hashUniqueKey, type QueueConnection, readEach, readsAtOnce } from '../../queue/index.js';
 import { PAGE } from '../../state/index.js';
 import { addToGroup, type RetryGroup } from './failed-selection.js';
 import {
@@ -48,6 +48,9 @@ export interface JobSearchPage {
   /** Sentences that say what could not be searched, and why. */
   readonly notes: readonly string[];
 }
+
+/** It leaves most of a connection pool to the application. */
+const READS_AT_ONCE = 4;
 
 const OPTIONS = { ...JOB_FILTER, ...PAGE } satisfies EntriesOf<JobSearchOptions>;
 
@@ -131,10 +134,9 @@ export async function latestOfKey(
   filter: JobFilter & { readonly key: string },
 ): Promise<JobSummary[]> {
   const summarizer = new Summarizer(connection, filter.showArgs);
-  const jobs: JobSummary[] = [];
-  for (const queue of queues) {
+  const jobs = await readEach(connection, queues, async (queue) => {
     const holder = await connection.feature(Keys).find(queue, filter.key);
-    if (holder === null) continue;
+    if (holder === null) return [];
     const located = await locate(connection, holder);
     const { state, stepsSeconds } = located.status?.value ?? {};
     const mayBeParked = state === 'waiting' && stepsSeconds !== undefined;
@@ -142,9 +144,9 @@ export async function latestOfKey(
     const job =
       (run && run.state !== 'queued' && summaryOfParked(queue, run, summarizer)) ||
       summaryOfLocated(located, summarizer);
-    if (job && matches(job, filter, { keyHash: () => hashUniqueKey(filter.key) })) jobs.push(job);
-  }
-  return jobs;
+    return job && matches(job, filter, { keyHash: () => hashUniqueKey(filter.key) }) ? [job] : [];
+  });
+  return jobs.flat();
 }
 
 export interface NewestJobs extends Omit<JobSearchPage, 'jobs' | 'stoppedAt'> {
@@ -171,11 +173,11 @@ export async function searchNewest(
   // One request saves several for each empty queue.
   const skipsEmpty = queues.length > 1 && canListQueues(connection.backend) && states.some(isUnfinished);
   const withJobs = skipsEmpty
-    ? (await connection.queues()).filter((queue) => queues.includes(queue))
+    ? [...new Set(await connection.queues()).intersection(new Set(queues))]
     : queues;
   for (const state of states) lists.add(state, isUnfinished(state) ? withJobs : queues, false, query.parked);
   const { found, withGaps, ...page } = await readMatches(connection, query, queues, lists.notes, (isMatch) =>
-    mergeNewest(lists.feeds, isMatch, query),
+    mergeNewest(lists.feeds, isMatch, query, readsAtOnce(connection, queues.length, READS_AT_ONCE)),
   );
   return {
     ...page,
@@ -217,9 +219,10 @@ async function readMatches<Result extends { readonly found: readonly unknown[] }
   const result = await read(isMatch);
   if (result.found.length === 0 && connection.hasStateStore && statesOf(query).includes('succeeded'))
     notes.add('A job that has succeeded is kept only with `track: true`, and until its retention ends.');
-  for (const queue of withLostErrors)
-    for (const note of await lostErrors(connection, queue, query.name, query.error ?? query.text))
-      notes.add(note);
+  const lost = await readEach(connection, [...withLostErrors], (queue) =>
+    lostErrors(connection, queue, query.name, query.error ?? query.text),
+  );
+  for (const note of lost.flat()) notes.add(note);
   return result;
 }
 

@@ -27,6 +27,9 @@ export type Argument = string | Buffer | number;
  */
 export type Purpose = 'call' | 'write' | 'reserve' | 'settlement';
 
+/** See `BuiltInBackend.readsAtOnce`. A push on the same socket waits for these reads. */
+export const READS_AT_ONCE = 100;
+
 /** Replaces an abandoned command, so that the replies still match their commands. */
 const PING = '*1\r\n$4\r\nPING\r\n';
 

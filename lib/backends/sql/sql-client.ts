@@ -13,6 +13,7 @@ import {
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { SchemaCheck } from './schema-check.js';
 import { Blocked, failedAs, StatementFailed, withoutValues } from './server-errors.js';
+import { SharedReads } from './shared-reads.js';
 import { longestWaitMs } from './sql.options.js';
 import { storageFaultOf } from './storage-errors.js';
 import { type Purpose, TableGuard } from './table-guard.js';
@@ -21,6 +22,7 @@ import { afterReadyEvents, eventLoopTurn, retryWhileLocked } from './waits.js';
 export const LONGEST_LOCK_WAIT_MS = 5_000;
 /** How long `close()` waits for a database that only work in the background has used. */
 const UNUSED_CLOSE_MS = 200;
+const MOST_SHARED_READS = 1_000;
 
 export type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
 
@@ -53,6 +55,7 @@ export class SqlClient {
   readonly guard: TableGuard;
   readonly schemaCheck: SchemaCheck;
   readonly #source: DatabaseSource;
+  readonly #sharedReads = new SharedReads((work) => this.session(work));
   readonly acquireTimeoutMs: number;
   #longestLockWaitMs: number;
   #opening: Promise<SqlDatabase> | undefined;
@@ -124,9 +127,24 @@ export class SqlClient {
     }
   }
 
-  /** Runs one statement in a session of its own, and returns its rows. */
+  /** Runs one statement that only reads, and returns its rows. */
   read(statement: CommonName, values?: Values): Promise<readonly SqlRow[]> {
-    return this.session((session, { sql }) => all(session, sql[statement], values));
+    return this.reading((session, { sql }) => all(session, sql[statement], values));
+  }
+
+  /** Like `session()`, for work that only reads, and whose statements need not use one connection. */
+  reading<T>(work: Work<T>): Promise<T> {
+    const dialect = this.#opened?.dialect;
+    // While the tables are missing, the session must look for them before the work takes its statements.
+    const canShare = dialect?.name === 'postgresql' && !dialect.isSearching;
+    return canShare ? work(this.#sharedReads, dialect) : this.session(work);
+  }
+
+  /** See `BuiltInBackend.readsAtOnce`. Under row-level security, each count is followed by a check that is not shared. */
+  get readsAtOnce(): number | undefined {
+    return this.#opened?.dialect.name === 'postgresql' && !this.guard.stopsFetches
+      ? MOST_SHARED_READS
+      : undefined;
   }
 
   /** Tables that have gone missing may be in the other schema by now: moved, or dropped and migrated again. It never rejects. */

@@ -33,7 +33,7 @@ export class SqlJobLists implements MergeableLists {
 
   async oldestJobs({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
     const position = { queue, state, seq: placeOfCursor(cursor, 0), limit: limit + 1 };
-    const reading = this.#client.session((session, dialect) => listJobs(session, dialect, position));
+    const reading = this.#client.reading((session, dialect) => listJobs(session, dialect, position));
     return pageOf(await translated('browse()', reading), limit, storedJobOf, (row) => row['seq']);
   }
 

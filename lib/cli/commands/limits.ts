@@ -1,17 +1,12 @@
 import * as v from 'valibot';
 import { type Queue, QueueAdmin } from '../../api/index.js';
-import {
-  canListQueues,
-  hasGroups,
-  type Interventions,
-  type LimitStatus,
-  type RateLimit,
-} from '../../contract/index.js';
+import { canListQueues, hasGroups, type RateLimit } from '../../contract/index.js';
 import { Limits } from '../../features/limits/index.js';
 import { integer, must } from '../../internal/options.js';
 import { secondsIn } from '../../internal/typed-times.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT } from '../../module/configuration/option.js';
+import { readEach } from '../../queue/index.js';
 import { command, type CommandContext } from '../command.js';
 import { formatLimits, LARGEST_GROUPS } from '../limit-report.js';
 import { CONNECTION, queuesOption, REQUIRED, required } from '../options.js';
@@ -152,11 +147,10 @@ async function show(
 ): Promise<0> {
   const { terminal } = context;
   const admin = new QueueAdmin(queue);
-  const queues: (LimitStatus & { readonly queue: string; readonly interventions: Interventions })[] = [];
-  for (const name of names) {
+  const queues = await readEach(queue.connection, names, async (name) => {
     const interventions = await queue.connection.feature(Limits).interventions(name);
-    queues.push({ queue: name, ...(await admin.limits(name, { groups })), interventions });
-  }
+    return { queue: name, ...(await admin.limits(name, { groups })), interventions };
+  });
   if (queues.length === 0) explainEmpty(context, 'limits');
   terminal.printJson({ connection: queue.name, queues });
   terminal.print(

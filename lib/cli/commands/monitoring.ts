@@ -13,6 +13,7 @@ import {
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
+import { readEach } from '../../queue/index.js';
 import { assertForced, command, type CommandContext } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, REQUIRED, required } from '../options.js';
 import {
@@ -111,9 +112,9 @@ export async function printHistory(
   const queue = await connections.open();
   await queue.connection.feature(Monitoring).assertOn('--since');
   const admin = new QueueAdmin(queue);
-  const queues: QueueMetrics[] = [];
-  for (const name of names ?? (await admin.queues()))
-    queues.push(await admin.metrics(name, { sinceSeconds, stepSeconds: sinceSeconds / PERIODS }));
+  const queues = await readEach(queue.connection, names ?? (await admin.queues()), (name) =>
+    admin.metrics(name, { sinceSeconds, stepSeconds: sinceSeconds / PERIODS }),
+  );
   if (queues.every(({ total }) => !total.runMs)) explainEmpty(context, 'monitoring', { queues: names });
   terminal.printJson({ connection: queue.name, queues });
   const tables = queues.flatMap((each) => [

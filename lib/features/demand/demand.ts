@@ -7,7 +7,7 @@ import {
 } from '../../contract/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
-import { type Feature, inParts, type QueueConnection } from '../../queue/index.js';
+import { type Feature, type QueueConnection, readEach } from '../../queue/index.js';
 import { Limits } from '../limits/index.js';
 import { hasOutboxRows } from '../outbox/index.js';
 import { DueSchedules, Scheduler } from '../schedules/index.js';
@@ -123,10 +123,8 @@ export class DemandMeter implements Feature {
     const names = [
       ...new Set([...(given ?? (await this.#knownQueues())), ...due.flatMap(({ queue }) => queue ?? [])]),
     ].sort();
-    const queues: (readonly [string, QueueDemand])[] = [];
     const entryOf = async (name: string) => [name, await this.#ofQueue(name, dueIn(name))] as const;
-    for (const part of inParts(names, { maxCount: PARALLEL }))
-      queues.push(...(await Promise.all(part.map(entryOf))));
+    const queues = await readEach(connection, names, entryOf, PARALLEL);
     return {
       total: queues.reduce((sum, [, { total }]) => sum + total, dueIn(null)),
       queues: Object.fromEntries(queues),

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { NAME, parseArgument, QueueConfigurationException, settingOf } from '../../contract/index.js';
 import { packageVersion } from '../../internal/app-version.js';
+import { Batchers } from '../../internal/batcher.js';
 import { within } from '../../internal/deadline.js';
 import { eachPage } from '../../internal/each-page.js';
 import { type EntriesOf, positive, strictOptions } from '../../internal/options.js';
@@ -83,6 +84,13 @@ export class Monitoring implements WorkerFeature {
   /** The histories of many queues share one read of the workers. */
   #shared: { readonly fleet: Promise<Fleet>; readonly until: number } | null = null;
   readonly #queues: Records<readonly WatchedQueue[]>;
+  /** That record grows with the queues, so the callers of one tick decode it once. */
+  readonly #watched = new Batchers<void, readonly WatchedQueue[] | null>((record) => ({
+    send: async (callers) => {
+      const { value } = await this.#queues.read(record);
+      return callers.map(() => value);
+    },
+  }));
 
   constructor(connection: QueueConnection) {
     const client = () => connection.state('Monitoring');
@@ -201,7 +209,7 @@ export class Monitoring implements WorkerFeature {
   /** Returns the queues that monitored workers have watched in the last week. */
   async queues(record = QUEUES): Promise<string[]> {
     if (!this.#connection.hasStateStore) return [];
-    return (await this.#queues.read(record)).value?.map(([name]) => name) ?? [];
+    return (await this.#watched.of(record).add())?.map(([name]) => name) ?? [];
   }
 
   async workers(): Promise<WorkerInfo[]> {
@@ -337,7 +345,7 @@ export class Monitoring implements WorkerFeature {
   /** The workers are read first. A count that is merged meanwhile is then seen twice, which its serial shows. */
   async #historyReader(sinceMs: number, periodMs: number): Promise<(queue: string) => Promise<QueueMetrics>> {
     await this.assertOn('The history of a queue');
-    const [fleet, { value: watched }] = await Promise.all([this.#sharedFleet(), this.#queues.read(QUEUES)]);
+    const [fleet, watched] = await Promise.all([this.#sharedFleet(), this.#watched.of(QUEUES).add()]);
     const unitMs = Math.min(periodMs, MINUTE_MS);
     const to = (Math.floor(Date.now() / unitMs) + 1) * unitMs;
     return async (queue) => {

@@ -3,6 +3,7 @@ import { keepsFailedJobs } from '../../../contract/index.js';
 import { DAY_MS, type ErrorSample, withoutNumbers } from '../../../features/monitoring/index.js';
 import { isNamedLikeOutbox } from '../../../features/outbox/index.js';
 import { formatErrorLine } from '../../../internal/format.js';
+import { readEach } from '../../../queue/index.js';
 import { firstJobs, isRetrying, type JobSummary, NOT_REBUILT, workersOf } from '../../inspect/index.js';
 import { filterOf } from '../evidence.js';
 import { aboutJobs, type Scope, withAction } from '../finding.js';
@@ -35,9 +36,8 @@ export async function checkFailures(scope: Scope): Promise<Found[]> {
   const fleet = await scope.fleet();
   const histories = fleet ? await scope.lastHour() : [];
   const activity = await scope.activity();
-  const findings: Found[] = [];
-  for (const [queue, counts] of await scope.counts()) {
-    if (isNamedLikeOutbox(queue)) continue;
+  const queues = [...(await scope.counts())].filter(([queue]) => !isNamedLikeOutbox(queue));
+  const found = await readEach(connection, queues, async ([queue, counts]) => {
     // A null is a count that the backend does not know.
     const states = (['failed', 'delayed', 'parked'] as const).filter(
       (state) => counts[state] === null || counts[state],
@@ -48,6 +48,7 @@ export async function checkFailures(scope: Scope): Promise<Found[]> {
     const periods = activity.get(queue)?.periods ?? [];
     const workers = workersOf(queue, fleet?.workers ?? []);
     const facts = { connection, waitedSeconds, queue, counts, workers, periods };
+    const findings: Found[] = [];
     const over: Found[] = [];
     for (const [outcome, rule, cause] of RULES) {
       const seen: Observed = {
@@ -58,9 +59,9 @@ export async function checkFailures(scope: Scope): Promise<Found[]> {
       const verdict = await rule(seen);
       if (verdict) (verdict.isOver ? over : findings).push(findingOf(seen, outcome, cause, verdict));
     }
-    findings.push(...over);
-  }
-  return findings;
+    return [...findings, ...over];
+  });
+  return found.flat();
 }
 
 function outcomeOf(job: JobSummary): Outcome | null {

@@ -33,7 +33,15 @@ export function all(
   statement: Statement,
   values: Values = {},
 ): Promise<readonly SqlRow[]> {
-  return session.all(statement.sql, positional(statement, values)).catch(rethrowFor(statement));
+  return allByPosition(session, statement, positional(statement, values));
+}
+
+export function allByPosition(
+  session: SqlSession,
+  statement: Statement,
+  values: readonly SqlValue[],
+): Promise<readonly SqlRow[]> {
+  return session.all(statement.sql, values, statement.names).catch(rethrowFor(statement));
 }
 
 export async function first(

@@ -13,7 +13,8 @@ export interface SqlSession {
   readonly server?: unknown;
   /** Runs a statement and returns the number of rows that it changed. */
   run(sql: string, values?: readonly SqlValue[]): Promise<number>;
-  all(sql: string, values?: readonly SqlValue[]): Promise<readonly SqlRow[]>;
+  /** Only `SharedReads` needs the names of the values. */
+  all(sql: string, values?: readonly SqlValue[], names?: readonly string[]): Promise<readonly SqlRow[]>;
   /**
    * Runs an insert for all rows as one statement, with the bulk protocol of MariaDB. Returns false, and has run nothing, if
    * the server has no room for another prepared statement.
