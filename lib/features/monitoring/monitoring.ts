@@ -145,25 +145,10 @@ export class Monitoring implements WorkerFeature {
       warnedAt = performance.now();
       worker.log.worker('warn', 'worker.monitoring-failed', errorFields(error));
     };
-    let noted = '';
-    let watched: readonly string[] = [];
+    const watch = this.#queueWatch(id, worker);
     let noting: Promise<void> | undefined;
-    const noteQueues = async (): Promise<void> => {
-      const { queues } = worker.options;
-      const outline = [hourOf(Date.now()), ...queues].join();
-      if (outline === noted || worker.stopping.aborted) return;
-      const dropped = new Set(watched).difference(new Set(queues));
-      watched = [...queues, ...dropped];
-      await this.noteQueues(queues);
-      await this.#leaveQueues(id, [...dropped]);
-      [noted, watched] = [outline, queues];
-    };
     // The record goes first. Of two workers that stop at once, at least one then sees that it is the last.
-    const leave = async (): Promise<void> => {
-      await Promise.all([heartbeat.end(), noting]);
-      await this.#leaveQueues(id, watched);
-      watched = [];
-    };
+    const leave = (): Promise<void> => Promise.all([heartbeat.end(), noting]).then(watch.leave);
     let mergeAt = performance.now() + FIRST_MERGE_MS;
     const merge = async (): Promise<void> => {
       mergeAt = Infinity;
@@ -183,7 +168,8 @@ export class Monitoring implements WorkerFeature {
       async periodicTask() {
         // A slow request must not delay the heartbeat, which would take that for a blocked event loop.
         if (performance.now() >= mergeAt) void merge();
-        noting ??= noteQueues()
+        noting ??= watch
+          .note()
           .catch(warn)
           .finally(() => (noting = undefined));
         return (await heartbeat.tick().catch(warn)) ?? TICK_MS;
@@ -194,6 +180,28 @@ export class Monitoring implements WorkerFeature {
           ...(worker.stopping.aborted ? [leave()] : []),
         ];
         await Promise.all(operations.map((operation) => within(STOP_WAIT_MS, operation).catch(warn)));
+      },
+    };
+  }
+
+  /** Keeps the record of the queues in line with what one worker watches. */
+  #queueWatch(id: string, worker: WorkerContext): Record<'note' | 'leave', () => Promise<void>> {
+    let noted = '';
+    let watched: readonly string[] = [];
+    return {
+      note: async () => {
+        const { queues } = worker.options;
+        const outline = [hourOf(Date.now()), ...queues].join();
+        if (outline === noted || worker.stopping.aborted) return;
+        const dropped = new Set(watched).difference(new Set(queues));
+        watched = [...queues, ...dropped];
+        await this.noteQueues(queues);
+        await this.#leaveQueues(id, [...dropped]);
+        [noted, watched] = [outline, queues];
+      },
+      leave: async () => {
+        await this.#leaveQueues(id, watched);
+        watched = [];
       },
     };
   }
