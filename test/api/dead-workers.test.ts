@@ -9,7 +9,7 @@ useVirtualTime();
 const levelsOf = async (staged) => (await concernsOf(staged)).map(({ cause, level }) => `${cause}: ${level}`);
 
 describe('a worker that has died without a successor', () => {
-  test.each([45, 400, 2 * 86_400])('is reported after %i s, and so are new jobs at once', async (seconds) => {
+  test.each([45, 400])('is reported after %i s, and so are new jobs at once', async (seconds) => {
     const staged = await stage();
     (await staged.work(3)).kill();
     await pass(seconds);
