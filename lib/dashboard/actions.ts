@@ -333,16 +333,23 @@ export const ACTIONS = {
   'cancel-batch': { label: 'Cancel jobs', permission: 'cancel', asks: true, prepare: onBatch('cancel') },
 } satisfies Record<string, Action>;
 
-/** Looks up the change that a request names, and throws unless its user may make it. */
-export async function prepareChange(
-  visit: Visit,
-): Promise<{ readonly action: Action; readonly change: Change }> {
+/** Returns the action that a request names. */
+export function actionOf(visit: Visit): Action {
   if (visit.settings.readOnly) throw new Rejection(403, 'This dashboard is read-only.');
   const action = new Map<string, Action>(Object.entries(ACTIONS)).get(visit.required('do'));
   if (action === undefined) throw new Rejection(404, 'There is no such action.');
-  const change = await within(visit.settings.timeoutMs, action.prepare(visit));
+  return action;
+}
+
+export async function assertAllowed(visit: Visit, action: Action, change: Change): Promise<void> {
   for (const queue of change.queues) await visit.assertMay(action.permission, visit.site, queue);
-  return { action, change };
+}
+
+/** Looks up the target of an action, and throws unless the user may change it. */
+export async function prepareChange(visit: Visit, action: Action): Promise<Change> {
+  const change = await within(visit.settings.timeoutMs, action.prepare(visit));
+  await assertAllowed(visit, action, change);
+  return change;
 }
 
 export function isDestructive({ permission }: Action): boolean {
@@ -365,7 +372,7 @@ export async function button(
   const submit = markup`<button class="${isDestructive(action) && 'danger'}">${label ?? action.label}</button>`;
   return action.asks
     ? markup`<form data-key="${name}">${hidden({ page: 'confirm', ...params })}${submit}</form>`
-    : markup`<form data-key="${name}" class="${fields ? 'fields' : ''}" method="post" action="${href(params)}">${fields}${submit}</form>`;
+    : markup`<form data-key="${name}" class="${fields ? 'fields' : ''}" method="post" action="${href({ ...params, once: visit.once })}">${fields}${submit}</form>`;
 }
 
 const SELECTABLE = [

@@ -2,10 +2,11 @@ import { endsWithin, within } from '../internal/deadline.js';
 import { printable } from '../internal/describe.js';
 import { formatJobs } from '../internal/format.js';
 import { randomText } from '../internal/random.js';
-import { isDestructive, prepareChange } from './actions.js';
+import { type Action, actionOf, assertAllowed, isDestructive, prepareChange } from './actions.js';
 import { selectedIn } from './bulk.js';
 import { badge, card, empty, link, notes, progress } from './components.js';
 import { href, markup, type Params } from './html.js';
+import { claimForm, SentForms } from './sent-forms.js';
 import type { Site } from './site.js';
 import { type Change, type DashboardLogger, type Page, Rejection, type Visit } from './visit.js';
 
@@ -31,10 +32,9 @@ const LOGGED = [
 ];
 
 interface Task {
+  readonly id: string;
   readonly site: Site;
   readonly change: Change;
-  /** Identifies the form that has started it, if that form must take effect only once. */
-  readonly form: string | undefined;
   done: number;
   total: number;
   result?: string | Rejection;
@@ -51,13 +51,14 @@ async function remainingOf({ settings }: Visit, change: Change): Promise<number 
 }
 
 export async function confirmPage(visit: Visit): Promise<Page> {
-  const { action, change } = await prepareChange(visit);
+  const action = actionOf(visit);
+  const change = await prepareChange(visit, action);
   if (!action.asks) throw new Rejection(404, 'There is no such page.');
   visit.isLive = false;
-  const form = { ...visit.params, asked: (await remainingOf(visit, change))?.toString() };
+  const form = { ...visit.params, once: visit.once, asked: (await remainingOf(visit, change))?.toString() };
   const question = await change.question?.((params) => Object.assign(form, params));
   const body = markup`<p class="question">${question}</p>${change.caveat && notes([change.caveat])}
-    <form class="fields" method="post" action="${href(form)}" data-once>
+    <form class="fields" method="post" action="${href(form)}">
       <button class="primary ${isDestructive(action) && 'danger'}">${action.label}</button>
       <a class="button" href="${href(backOf(visit))}">Go back</a></form>`;
   return {
@@ -67,9 +68,9 @@ export async function confirmPage(visit: Visit): Promise<Page> {
   };
 }
 
-/** Waits a moment for the task, and throws if it was rejected. */
-async function pageAfter(visit: Visit, id: string, task: Task): Promise<Params> {
-  await endsWithin(QUICK_MS, Promise.resolve(task.running));
+/** Throws if the task was rejected. */
+function pageAfter(visit: Visit, task: Task): Params {
+  const { id } = task;
   if (task.result instanceof Rejection) throw task.result;
   if (task.result === undefined) return { page: 'progress', id, back: visit.params['back'] };
   return { ...(task.change.next?.() ?? backOf(visit)), done: id };
@@ -78,24 +79,32 @@ async function pageAfter(visit: Visit, id: string, task: Task): Promise<Params> 
 /** Runs and logs the changes of one process. */
 export class Changes {
   readonly #tasks = new Map<string, Task>();
+  readonly #forms = new SentForms<Task>();
   readonly #closed = new AbortController();
 
   constructor(private readonly logger: DashboardLogger) {}
 
   /** Returns the page to show next. */
   async start(visit: Visit, address: string | undefined): Promise<Params> {
+    const action = actionOf(visit);
+    const task = await this.#forms.startOnce(visit, action, () => this.#startTask(visit, action, address));
+    // The task may be that of an earlier request.
+    await assertAllowed(visit, action, task.change);
+    return pageAfter(visit, task);
+  }
+
+  /** Waits a moment for the end of the task. */
+  async #startTask(visit: Visit, action: Action, address: string | undefined): Promise<Task> {
     const { site, params, settings } = visit;
-    const { change } = await prepareChange(visit);
-    const form = params['once'] && JSON.stringify([params['once'], params['do'], site.name, params['id']]);
-    const task: Task = { site, change, form, done: 0, total: (await remainingOf(visit, change)) ?? 0 };
-    const earlier = form && this.#tasks.entries().find(([, each]) => each.form === form);
-    if (earlier) return pageAfter(visit, ...earlier);
+    const change = await prepareChange(visit, action);
+    const id = randomText(12, 'base64url');
+    const task: Task = { id, site, change, done: 0, total: (await remainingOf(visit, change)) ?? 0 };
     if (task.total > Number(params['asked']) * ALLOWED_GROWTH)
       throw new Rejection(
         409,
         `Nothing was changed, because this now affects ${formatJobs(task.total)}, more than you confirmed. Go back and try again.`,
       );
-    const id = randomText(12, 'base64url');
+    await claimForm(visit, action);
     const fields = Object.fromEntries(LOGGED.map((name) => [name, params[name]]));
     const entry = {
       user: settings.userOf?.(visit.request),
@@ -119,11 +128,10 @@ export class Changes {
     };
     for (const [old, { result }] of this.#tasks)
       if (this.#tasks.size >= MAX_TASKS && result) this.#tasks.delete(old);
-    this.#tasks.set(id, task);
+    this.#tasks.set(task.id, task);
     task.running = run();
-    const page = await pageAfter(visit, id, task);
-    if (task.result === undefined) log('It continues in the background.');
-    return page;
+    if (!(await endsWithin(QUICK_MS, task.running))) log('It continues in the background.');
+    return task;
   }
 
   messageOf(id: string | undefined): string | undefined {

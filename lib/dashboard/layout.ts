@@ -38,7 +38,7 @@ export function layout(
   <title>${title} · Kinetis Queue</title>
   <link rel="icon" href="${assetUrl('icon.svg')}">
   <link rel="stylesheet" href="${assetUrl('style.css')}">
-  <script type="module" src="${assetUrl('live.js')}"></script>
+  <script type="module" blocking="render" src="${assetUrl('live.js')}"></script>
 </head>
 <body>
   <header class="top">

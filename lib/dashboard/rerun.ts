@@ -8,7 +8,6 @@ import {
   UnknownJobException,
 } from '../contract/index.js';
 import { Tracker } from '../features/tracking/index.js';
-import { randomText } from '../internal/random.js';
 import { errorText } from '../queue/index.js';
 import { notes } from './components.js';
 import type { Content } from './html.js';
@@ -72,10 +71,8 @@ export async function rerunChange(visit: Visit): Promise<Change> {
   return {
     queues: [queue],
     caveat: site.connection.registry?.().find(name) ? null : COPY_WITHOUT_CLASS,
-    async question(remember) {
-      remember({ once: randomText(12, 'base64url') });
-      return `Push a copy of this ${name} job, with the same arguments? Its work is done again from the start. The copy has no batch, parent or chain.`;
-    },
+    question: async () =>
+      `Push a copy of this ${name} job, with the same arguments? Its work is done again from the start. The copy has no batch, parent or chain.`,
     async run() {
       runs = await site.admin.rerun(id, { queue }).catch((error: unknown) => {
         throw new Rejection(409, obstacleIn(error));

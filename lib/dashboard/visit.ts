@@ -5,6 +5,7 @@ import {
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
+import { randomText } from '../internal/random.js';
 import { boundIn, TIME_FORMS } from '../internal/typed-times.js';
 import { DEFAULT_CONNECTION, errorText, safeError, withoutUndefined } from '../queue/index.js';
 import type { Content, Params } from './html.js';
@@ -62,6 +63,8 @@ const EXPLAINED = [
 export class Visit {
   /** Whether the page refreshes itself. */
   isLive = true;
+  /** The token of the forms on this page. See `sent-forms.ts`. */
+  readonly once = randomText(12, 'base64url');
   /** An age in the filter counts back from here, so all parts of a page have the same range. */
   readonly #now = Date.now();
   readonly #decisions = new Map<string, Promise<boolean>>();

@@ -36,6 +36,16 @@ export class Pay {
 
 type Params = Record<string, string>;
 
+/** Returns what the form of an action on a page sends, without the fields that a user fills in. */
+export function formIn({ text }: { text: string }, action: string): Params {
+  const forms = [...text.matchAll(/method="post" action="(.*?)"/g)].map(([, query]) =>
+    Object.fromEntries(new URLSearchParams(query!.replaceAll('&#38;', '&'))),
+  );
+  const form = forms.find((each) => each['do'] === action);
+  if (form === undefined) throw new Error(`The page has no form for ${action}.`);
+  return form;
+}
+
 /** Starts an application with a global prefix and the dashboard. */
 export async function startDashboard(
   options: Parameters<typeof QueueDashboardModule.register>[0] = { allowAnonymous: true },

@@ -115,14 +115,20 @@ main.addEventListener('change', ({ target }) => {
     for (const box of target.form.elements) box.checked = target.checked;
 });
 
-// The second request of a double click may reach another process, which does not know of the first.
-let submittedAt = -Infinity;
-main.addEventListener('submit', (event) => {
-  if (!event.target.matches('[data-once]')) return;
-  if (event.timeStamp - submittedAt < TIMEOUT_MS) event.preventDefault();
-  else submittedAt = event.timeStamp;
+// The second click of a double click may hit the next page, where Resume has taken the place of Pause.
+main.addEventListener('click', (event) => {
+  if (event.detail > 1 && event.target.closest('button')) event.preventDefault();
 });
-addEventListener('pageshow', () => (submittedAt = -Infinity));
+
+// A second request would cancel the first one's response, and another process does not know its outcome.
+let submittedAt = new WeakMap();
+main.addEventListener('submit', (event) => {
+  const { target: form, timeStamp } = event;
+  if (form.method !== 'post') return;
+  if (timeStamp - (submittedAt.get(form) ?? -Infinity) < TIMEOUT_MS) event.preventDefault();
+  else submittedAt.set(form, timeStamp);
+});
+addEventListener('pageshow', () => (submittedAt = new WeakMap()));
 
 // A tab or a filter loads the same page again, which should not jump to its top.
 for (const [type, selector] of [
