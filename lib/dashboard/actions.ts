@@ -275,7 +275,7 @@ export const ACTIONS = {
   'pause-queue': {
     label: 'Pause',
     permission: 'pause',
-    prepare: onQueue('The queue is paused.', ({ site }, queue) => site.admin.pause(queue)),
+    prepare: onQueue('The queue was paused.', ({ site }, queue) => site.admin.pause(queue)),
   },
   'resume-queue': {
     label: 'Resume',
@@ -285,7 +285,7 @@ export const ACTIONS = {
   'pause-group': {
     label: 'Pause',
     permission: 'pause',
-    prepare: onQueue('The group is paused.', async (visit, queue) =>
+    prepare: onQueue('The group was paused.', async (visit, queue) =>
       visit.site.admin.pauseGroup(queue, await groupOf(visit, queue)),
     ),
   },
@@ -312,7 +312,7 @@ export const ACTIONS = {
   'pause-schedule': {
     label: 'Pause',
     permission: 'pause',
-    prepare: onSchedule('pause', 'The schedule is paused.'),
+    prepare: onSchedule('pause', 'The schedule was paused.'),
   },
   'resume-schedule': {
     label: 'Resume',

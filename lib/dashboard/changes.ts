@@ -39,6 +39,8 @@ interface Task {
   total: number;
   result?: string | Rejection;
   running?: Promise<void>;
+  /** A page has shown the result. */
+  isConfirmed?: boolean;
 }
 
 /** The page from which a change was started. It is rebuilt from its query, so it cannot lead to another site. */
@@ -90,6 +92,8 @@ export class Changes {
     const task = await this.#forms.startOnce(visit, action, () => this.#startTask(visit, action, address));
     // The task may be that of an earlier request.
     await assertAllowed(visit, action, task.change);
+    // The browser drops the page that followed such a request.
+    task.isConfirmed = false;
     return pageAfter(visit, task);
   }
 
@@ -134,9 +138,12 @@ export class Changes {
     return task;
   }
 
-  messageOf(id: string | undefined): string | undefined {
-    const result = this.#tasks.get(id ?? '')?.result;
-    return typeof result === 'string' ? result : undefined;
+  /** Returns what a change did, but only once. After a reload, that may no longer be true. */
+  takeConfirmation(id: string | undefined): string | undefined {
+    const task = this.#tasks.get(id ?? '');
+    if (typeof task?.result !== 'string' || task.isConfirmed) return undefined;
+    task.isConfirmed = true;
+    return task.result;
   }
 
   async progressPage(visit: Visit): Promise<Page> {

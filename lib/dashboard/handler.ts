@@ -118,7 +118,11 @@ export class Dashboard {
       }
       const page = await this.#pages.get(params['page'] ?? 'overview')?.(visit);
       if (page === undefined) throw new Rejection(404, 'There is no such page.');
-      return respond(200, 'text/html', await render(layout(visit, page, this.#changes.messageOf(done))));
+      return respond(
+        200,
+        'text/html',
+        await render(layout(visit, page, this.#changes.takeConfirmation(done))),
+      );
     } catch (error) {
       const { status, message: text } = visit.rejectionOf(error);
       visit.isLive &&= method !== 'POST' && params['page'] !== 'confirm' && status >= 500;

@@ -48,11 +48,11 @@ export function layout(
     <form role="search">${hidden({ page: 'search' })}<input type="search" name="text" aria-label="Find a job" placeholder="Find a job by id, key or text" required></form>
     <span class="status">${settings.readOnly && badge('read-only')}<button id="zone" title="Show times in your time zone" aria-pressed="false" hidden>Local time</button><button id="live" title="Pause or resume the updates" hidden>Live</button></span>
   </header>
-  <main id="main" data-live="${String(isLive)}">
-    ${message && markup`<p class="flash" role="status" data-key="flash">${badge('ok', 'done')} ${message}</p>`}
+  <main id="main" data-live="${String(isLive)}" data-query="${href(params)}">
     <div class="heading" data-key="heading"><div><h1>${title}</h1><p>${lead}</p></div><div class="actions">${actions}</div></div>
     ${body}
   </main>
+  ${message && markup`<p class="flash" role="status">${badge('ok', 'done')} ${message}</p>`}
 </body>
 </html>`;
 }

@@ -83,3 +83,12 @@ test('a repeated form needs the permission too', async () => {
   isAllowed = false;
   expect((await post(form)).status).toBe(403);
 });
+
+test('a confirmation shows once, and again for a repeated form', async () => {
+  const { get, post } = await startDashboard();
+  const form = formIn(await get('page=queue&queue=pay'), 'pause-queue');
+  const isConfirmed = async (location) => (await get(location)).text.includes('role="status"');
+  const { location } = await post(form);
+  expect([await isConfirmed(location), await isConfirmed(location)]).toEqual([true, false]);
+  expect(await isConfirmed((await post(form)).location)).toBe(true);
+});

@@ -1,12 +1,15 @@
 // Fetches the current page again and changes only what differs, so scrolling, focus and typed text stay as they are.
 const INTERVAL_MS = 2_000;
 const TIMEOUT_MS = 20_000;
+const READING_MS_PER_CHARACTER = 60;
 const SCROLL_KEY = 'kinetis-queue:scroll';
 const LOCAL_TIME_KEY = 'kinetis-queue:local-time';
 
 const main = document.querySelector('main');
 const toggle = document.querySelector('#live');
 const zone = document.querySelector('#zone');
+const confirmation = document.querySelector('.flash');
+const loadedAt = performance.now();
 let isPaused = false;
 let isLocal = withStorage((storage) => storage.getItem(LOCAL_TIME_KEY) === 'true') ?? false;
 
@@ -88,7 +91,16 @@ async function update() {
   return main.dataset.live === 'true' ? 'Live' : 'Refresh';
 }
 
+/** A confirmation describes the moment of its change. It leaves with the first update, unless it is still being read. */
+function dismissConfirmation() {
+  if (!confirmation || confirmation.matches(':hover') || getSelection().containsNode(confirmation, true))
+    return;
+  if (performance.now() - loadedAt > confirmation.textContent.length * READING_MS_PER_CHARACTER)
+    confirmation.remove();
+}
+
 async function keepUpdating() {
+  dismissConfirmation();
   show(await update().catch(() => 'Disconnected'));
   setTimeout(() => void keepUpdating(), INTERVAL_MS);
 }
@@ -100,7 +112,11 @@ toggle.addEventListener('click', () => {
   show(isPaused ? 'Paused' : 'Live');
 });
 show(main.dataset.live === 'true' ? 'Live' : 'Refresh');
-setTimeout(() => void keepUpdating(), INTERVAL_MS);
+setTimeout(() => void keepUpdating(), confirmation ? 2 * INTERVAL_MS : INTERVAL_MS);
+
+// A reload, a bookmark or a copied link must lead to the page, and not to the change before it.
+if (new URLSearchParams(location.search).has('done'))
+  history.replaceState(null, '', location.origin + location.pathname + main.dataset.query);
 
 zone.hidden = false;
 zone.addEventListener('click', () => {
