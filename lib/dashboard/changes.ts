@@ -5,7 +5,7 @@ import { randomText } from '../internal/random.js';
 import { type Action, actionOf, assertAllowed, isDestructive, prepareChange } from './actions.js';
 import { selectedIn } from './bulk.js';
 import { badge, card, empty, link, notes, progress } from './components.js';
-import { href, markup, type Params } from './html.js';
+import { href, markup, type Params, paramsOf } from './html.js';
 import { claimForm, SentForms } from './sent-forms.js';
 import type { Site } from './site.js';
 import { type Change, type DashboardLogger, type Page, Rejection, type Visit } from './visit.js';
@@ -45,7 +45,7 @@ interface Task {
 
 /** The page from which a change was started. It is rebuilt from its query, so it cannot lead to another site. */
 export function backOf({ params }: Visit): Params {
-  return Object.fromEntries(new URLSearchParams(params['back']));
+  return paramsOf(new URLSearchParams(params['back']));
 }
 
 async function remainingOf({ settings }: Visit, change: Change): Promise<number | undefined> {

@@ -1,7 +1,15 @@
 import { heldPlaceOf } from '../features/batches/index.js';
 import { formatCount, formatWhen, UNKNOWN } from '../internal/format.js';
 import { truncateText } from '../queue/truncate.js';
-import { type Content, href, type Html, markup, type Params, type ResolvedContent } from './html.js';
+import {
+  type Content,
+  entriesOf,
+  href,
+  type Html,
+  markup,
+  type Params,
+  type ResolvedContent,
+} from './html.js';
 import type { Site } from './site.js';
 import type { Visit } from './visit.js';
 
@@ -195,8 +203,8 @@ export function field(label: string, name: string, value?: string, placeholder?:
 }
 
 export function hidden(params: Params): Content {
-  return Object.entries(params).map(
-    ([name, value]) => value && markup`<input type="hidden" name="${name}" value="${value}">`,
+  return entriesOf(params).map(
+    ([name, value]) => markup`<input type="hidden" name="${name}" value="${value}">`,
   );
 }
 

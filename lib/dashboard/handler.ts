@@ -3,7 +3,7 @@ import type { Queue } from '../api/index.js';
 import { ASSETS } from './assets.generated.js';
 import { backOf, Changes, confirmPage } from './changes.js';
 import { card, empty, link } from './components.js';
-import { href, type Params, render } from './html.js';
+import { href, type Params, paramsOf, render } from './html.js';
 import { layout } from './layout.js';
 import { Login } from './login.js';
 import type { DashboardSettings } from './options.js';
@@ -157,15 +157,6 @@ function respond(
   headers: DashboardResponse['headers'] = {},
 ): DashboardResponse {
   return { status, headers: { ...HEADERS, 'content-type': `${type}; charset=utf-8`, ...headers }, body };
-}
-
-/** A form sends its empty fields too. */
-function paramsOf(entries: Iterable<readonly [string, unknown]>): Params {
-  return Object.fromEntries(
-    [...entries].flatMap(([name, value]) =>
-      typeof value === 'string' && value !== '' ? [[name, value]] : [],
-    ),
-  );
 }
 
 async function formOf(message: IncomingMessage, body: unknown): Promise<Params> {

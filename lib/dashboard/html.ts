@@ -1,3 +1,5 @@
+import { trimmed } from './trim.js';
+
 /** What a template accepts. Everything but `Html` is escaped, and promises are awaited when the page is rendered. */
 export type Content = ResolvedContent | Promise<ResolvedContent>;
 
@@ -38,7 +40,31 @@ export async function render(content: Content): Promise<string> {
 
 export type Params = Readonly<Record<string, string | undefined>>;
 
+/**
+ * Returns the entries of a link or a form. A stored name may end with a space, such as the group "acme ". The entry `exact` lists
+ * such parameters, so that `paramsOf()` does not trim them and select another group.
+ */
+export function entriesOf(params: Params): [name: string, value: string][] {
+  const entries = Object.entries(params).flatMap(([name, value]): [string, string][] =>
+    value ? [[name, value]] : [],
+  );
+  const exact = entries.filter(([, value]) => trimmed(value) !== value).map(([name]) => name);
+  return exact.length > 0 ? [...entries, ['exact', exact.join()]] : entries;
+}
+
+/** Reads the entries of a request. It trims what a person may have typed, and drops the empty fields of a form. */
+export function paramsOf(entries: Iterable<readonly [string, unknown]>): Params {
+  const { exact, ...given } = Object.fromEntries(entries);
+  const exactNames = typeof exact === 'string' ? exact.split(',') : [];
+  return Object.fromEntries(
+    Object.entries(given).flatMap(([name, value]) => {
+      const text = typeof value === 'string' && (exactNames.includes(name) ? value : trimmed(value));
+      return text ? [[name, text]] : [];
+    }),
+  );
+}
+
 /** Every URL is only a query, so the pages work under any prefix and behind any proxy. */
 export function href(params: Params): string {
-  return `?${new URLSearchParams(Object.entries(params).flatMap(([name, value]): [string, string][] => (value ? [[name, value]] : [])))}`;
+  return `?${new URLSearchParams(entriesOf(params))}`;
 }

@@ -11,6 +11,7 @@ import { DEFAULT_CONNECTION, errorText, safeError, withoutUndefined } from '../q
 import type { Content, Params } from './html.js';
 import type { DashboardAction, DashboardSettings } from './options.js';
 import type { Site } from './site.js';
+import { trimmed } from './trim.js';
 
 export interface DashboardLogger {
   log(message: string): void;
@@ -103,14 +104,14 @@ export class Visit {
       ...terms,
       ...this.#range,
       appVersion: version,
-      ...(key !== undefined && { metadata: { [key]: value } }),
+      ...(key !== undefined && { metadata: { [trimmed(key)]: trimmed(value) } }),
       showArgs: this.settings.showArgs,
     });
   }
 
   get #range(): Pick<JobFilter, 'since' | 'until'> {
     const [since, until] = (['since', 'until'] as const).map((end) => {
-      const text = this.params[end]?.trim();
+      const text = this.params[end]?.replaceAll(/\s/g, ' ');
       const time = text ? boundIn(text, end, this.#now) : undefined;
       if (time === null)
         throw new Rejection(400, `The field "${end === 'since' ? 'Since' : 'Until'}" must be ${TIME_FORMS}.`);

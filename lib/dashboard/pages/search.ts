@@ -66,7 +66,7 @@ export async function searchPage(visit: Visit): Promise<Page> {
     const queues = await queuesOf(site);
     const rest = { ...visit.filter, text: undefined, queues };
     const exact = looksUp
-      ? await visit.read(site, ['exact', text, rest], () => exactMatches(site, text.trim(), rest))
+      ? await visit.read(site, ['exact', text, rest], () => exactMatches(site, text, rest))
       : [];
     return jobList(visit, site, state, { queues }, await visit.visible(site, exact));
   };
