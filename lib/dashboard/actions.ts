@@ -1,17 +1,31 @@
 // Everything that the dashboard can change. The handler checks the origin and the permission before it runs any of it.
 import { ClearableQueue, describeOwed, type ExplainedJob, hiddenName } from '../api/index.js';
-import type { FailedParent, LimitsOverride } from '../contract/index.js';
+import type { FailedParent } from '../contract/index.js';
 import { isNamedLikeOutbox, outboxOf } from '../features/outbox/index.js';
 import { describeParked } from '../features/steps/index.js';
 import { within } from '../internal/deadline.js';
 import { formatJobs } from '../internal/format.js';
 import { REDACTED } from '../jobs/index.js';
+import { errorText } from '../queue/index.js';
 import { adviceOn, type JobChange, onFailures, onSelected } from './bulk.js';
 import { FINAL, hidden } from './components.js';
-import { type Content, href, type Html, markup, type Params } from './html.js';
+import {
+  badValue,
+  delayIn,
+  type Field,
+  GROUP_CONCURRENCY,
+  inputs,
+  limitsIn,
+  problemLine,
+  SIGNAL_DATA,
+  signalDataIn,
+  signalNameIn,
+} from './fields.js';
+import { href, type Html, markup, type Params } from './html.js';
 import type { DashboardAction } from './options.js';
 import { rerunChange } from './rerun.js';
 import type { Site } from './site.js';
+import { trimmed } from './trim.js';
 import { type Change, Rejection, type Visit } from './visit.js';
 
 export interface Action {
@@ -44,14 +58,19 @@ function questionAbout({ chain, timeline }: ExplainedJob, verb: Verb | undefined
   return `${verb} 1 job${chain.length > 0 ? ` and the ${formatJobs(chain.length, 'later')} of its chain` : ''}?${loss}`;
 }
 
+async function namedJob(visit: Visit): Promise<ExplainedJob> {
+  const { job } = await visit.site.admin.explain({
+    id: visit.required('id'),
+    queue: visit.params['queue'],
+    scanAll: 'scanAll' in visit.params,
+  });
+  if (job === null) throw new Rejection(404, 'This job no longer exists.');
+  return job;
+}
+
 function onJob(message: string, change: JobChange, verb?: Verb): Action['prepare'] {
   return async (visit) => {
-    const { job } = await visit.site.admin.explain({
-      id: visit.required('id'),
-      queue: visit.params['queue'],
-      scanAll: 'scanAll' in visit.params,
-    });
-    if (job === null) throw new Rejection(404, 'This job no longer exists.');
+    const job = await namedJob(visit);
     return {
       queues: [job.queue],
       caveat:
@@ -146,50 +165,39 @@ function onBatch(method: 'retry' | 'cancel'): Action['prepare'] {
   };
 }
 
-const UNIT_SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, min: 60, h: 3_600, d: 86_400 };
-
-function secondsIn(text: string): number {
-  const [, count, unit = ''] = /^(\d+(?:\.\d+)?)? *(s|m|min|h|d)$/.exec(text.trim()) ?? [];
-  return Number(count ?? 1) * (UNIT_SECONDS[unit] ?? NaN);
+async function setLimits({ site, params }: Visit, queue: string): Promise<void> {
+  const override = limitsIn(params);
+  const { concurrency = 1 } = override.perGroup ?? {};
+  if (concurrency !== 1 && (await site.admin.limits(queue, { groups: 1 })).limits?.perGroup?.ordered)
+    throw badValue(GROUP_CONCURRENCY, 'must stay 1, because the groups of this queue are ordered');
+  await site.admin.setLimits(queue, override);
 }
 
-function delayOf(visit: Visit): number {
-  const seconds = secondsIn(visit.required('delay'));
-  if (Number.isNaN(seconds))
-    throw new Rejection(400, 'Write the delay with a unit, such as 90s, 30m, 12h or 7d.');
-  return seconds;
-}
-
-function dataOf({ params: { data } }: Visit): unknown {
-  try {
-    return data === undefined ? undefined : JSON.parse(data);
-  } catch {
-    throw new Rejection(400, 'Write the data as JSON, such as {"approved":true}.');
-  }
-}
-
-/** An empty field changes nothing. */
-function limitsOf(concurrency: string | undefined, rate: string | undefined): LimitsOverride {
-  const [, max, period = ''] = /^ *(\d+) *\/(.+)$/.exec(rate ?? '') ?? [];
-  const perSeconds = secondsIn(period);
-  if (
-    !/^ *(\d+|none) *$/.test(concurrency ?? 'none') ||
-    (rate && rate !== 'none' && Number.isNaN(perSeconds))
-  )
-    throw new Rejection(
-      400,
-      'Write a concurrency as a number, and a rate as in 100/1m. Write "none" to lift a limit.',
-    );
-  return {
-    ...(concurrency && { concurrency: concurrency.includes('none') ? null : Number(concurrency) }),
-    ...(rate && { rate: rate === 'none' ? null : { max: Number(max), perSeconds } }),
+async function signal(visit: Visit): Promise<Change> {
+  const { site, params } = visit;
+  const { id, queue, timeline } = await namedJob(visit);
+  const run = async (): Promise<string> => {
+    const typed = signalNameIn(params);
+    const names = timeline?.waitingFor.flatMap(({ signals }) => signals) ?? [];
+    // The form has trimmed the name, also if the job waits for one with a space.
+    const awaited = names.find((name) => name === typed) ?? names.find((name) => trimmed(name) === typed);
+    const isSent = await site.queue
+      .job(id)
+      .signal(awaited ?? typed, signalDataIn(params))
+      .catch((error: unknown) => {
+        const [, size] = /^signal\(\): data must be at most (\d+ bytes)/.exec(errorText(error).message) ?? [];
+        throw size ? badValue(SIGNAL_DATA, `must have at most ${size}`) : error;
+      });
+    if (!isSent)
+      throw new Rejection(
+        409,
+        'The signal was not sent, because the job has ended or no longer waits for it.',
+      );
+    return awaited === undefined
+      ? 'The signal was sent, but the job does not wait for this name now. The signal is kept until it does.'
+      : 'The signal was sent.';
   };
-}
-
-function setLimits({ site, params }: Visit, queue: string): Promise<void> {
-  const { concurrency, rate, groupConcurrency, groupRate } = params;
-  const perGroup = (groupConcurrency ?? groupRate) && { perGroup: limitsOf(groupConcurrency, groupRate) };
-  return site.admin.setLimits(queue, { ...limitsOf(concurrency, rate), ...perGroup });
+  return { queues: [queue], run };
 }
 
 const retry: JobChange = ({ site }, id, place, parents) =>
@@ -226,16 +234,10 @@ export const ACTIONS = {
     label: 'Reschedule',
     permission: 'reschedule',
     prepare: onJob('The job was rescheduled.', (visit, id, place) =>
-      visit.site.admin.reschedule(id, { delaySeconds: delayOf(visit) }, place),
+      visit.site.admin.reschedule(id, { delaySeconds: delayIn(visit.params) }, place),
     ),
   },
-  'signal-job': {
-    label: 'Send signal',
-    permission: 'signal',
-    prepare: onJob('The signal was sent.', (visit, id) =>
-      visit.site.queue.job(id).signal(visit.required('signal'), dataOf(visit)),
-    ),
-  },
+  'signal-job': { label: 'Send signal', permission: 'signal', prepare: signal },
   'retry-undos': {
     label: 'Retry undos',
     permission: 'retry',
@@ -356,13 +358,20 @@ export function isDestructive({ permission }: Action): boolean {
   return ['delete', 'cancel', 'clear'].includes(permission);
 }
 
+interface ButtonOptions {
+  readonly label?: string;
+  readonly fields?: readonly Field[];
+  /** What the fields have at first. */
+  readonly values?: Params;
+}
+
 /** Returns the form of an action, or nothing if the user may not use it. */
 export async function button(
   visit: Visit,
   site: Site,
   name: keyof typeof ACTIONS,
   target: Params,
-  { label, fields }: { readonly label?: string; readonly fields?: Content } = {},
+  { label, fields, values = {} }: ButtonOptions = {},
 ): Promise<Html | null> {
   const action: Action = ACTIONS[name];
   for (const queue of target['queue']?.split(',') ?? [null])
@@ -370,9 +379,16 @@ export async function button(
   const { scanAll } = visit.params;
   const params = { do: name, scanAll, connection: site.name, back: href(visit.params), ...target };
   const submit = markup`<button class="${isDestructive(action) && 'danger'}">${label ?? action.label}</button>`;
-  return action.asks
-    ? markup`<form data-key="${name}">${hidden({ page: 'confirm', ...params })}${submit}</form>`
-    : markup`<form data-key="${name}" class="${fields ? 'fields' : ''}" method="post" action="${href({ ...params, once: visit.once })}">${fields}${submit}</form>`;
+  if (action.asks)
+    return markup`<form data-key="${name}">${hidden({ page: 'confirm', ...params })}${submit}</form>`;
+  const rejected = fields && visit.rejectedForm?.values['do'] === name ? visit.rejectedForm : undefined;
+  if (rejected) rejected.isShown = true;
+  const content = [
+    inputs(fields ?? [], rejected?.values ?? values, rejected?.problem),
+    submit,
+    problemLine(rejected?.problem),
+  ];
+  return markup`<form data-key="${name}" class="${fields && 'fields'}" method="post" action="${href({ ...params, once: visit.once })}">${content}</form>`;
 }
 
 const SELECTABLE = [

@@ -113,7 +113,8 @@ export function card(title: string, body: Content, aside?: Content): Html {
 /** Shows an error in place of one part of a page, so that the other parts still show. */
 export function attempt(visit: Visit, load: () => Promise<ResolvedContent>): Promise<Html> {
   const explain = (error: unknown): Html => {
-    const { status, message } = visit.rejectionOf(error);
+    const { status, message, field } = visit.rejectionOf(error);
+    if (field !== undefined) return empty('Correct the filter to see the jobs.');
     return status < 500 ? empty(message) : markup`<p class="empty">${badge('unavailable')} ${message}</p>`;
   };
   return load().then((content) => markup`${content}`, explain);
@@ -196,10 +197,6 @@ export function nextPage(
     cursor !== null &&
     markup`<p class="note">${link({ ...visit.params, connection: site.name, ...more, cursor }, `${label} →`)}</p>`
   );
-}
-
-export function field(label: string, name: string, value?: string, placeholder?: string): Html {
-  return markup`<label>${label}<input name="${name}" value="${value}" placeholder="${placeholder}" autocomplete="off"></label>`;
 }
 
 export function hidden(params: Params): Content {

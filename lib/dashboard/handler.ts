@@ -22,6 +22,8 @@ import { type DashboardLogger, type Page, Rejection, Visit } from './visit.js';
 const MAX_FORM_LENGTH = 65_536;
 const WARNING_INTERVAL_MS = 10_000;
 
+const PAGES_WITH_FIELDS = new Set<string | undefined>(['job', 'queue']);
+
 const HEADERS = {
   'content-security-policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
@@ -100,9 +102,7 @@ export class Dashboard {
       return respond(200, ASSET_TYPES[asset.split('.')[1] ?? ''] ?? 'text/plain', content, {
         'cache-control': 'private, max-age=86400',
       });
-    const visitOf = (given: Params): Visit =>
-      new Visit(given, this.#sites, this.settings, request, this.#warn);
-    const visit = visitOf(params);
+    const visit = this.#visitOf(params, request);
     try {
       if (method === 'POST') {
         if (!isSameOrigin(headers))
@@ -110,14 +110,10 @@ export class Dashboard {
             403,
             'A change must come from a page of this dashboard. If it did, let your proxy pass on the Host header.',
           );
-        const next = await this.#changes.start(
-          visitOf({ ...(await formOf(message, body)), ...params }),
-          message.socket.remoteAddress,
-        );
-        return respond(303, 'text/plain', '', { location: href(next) });
+        const form = { ...(await formOf(message, body)), ...params };
+        return await this.#change(this.#visitOf(form, request), message.socket.remoteAddress);
       }
-      const page = await this.#pages.get(params['page'] ?? 'overview')?.(visit);
-      if (page === undefined) throw new Rejection(404, 'There is no such page.');
+      const page = await this.#pageOf(visit);
       return respond(
         200,
         'text/html',
@@ -134,6 +130,39 @@ export class Dashboard {
       };
       return respond(status, 'text/html', await render(layout(visit, page)));
     }
+  }
+
+  #visitOf(params: Params, request: unknown): Visit {
+    return new Visit(params, this.#sites, this.settings, request, this.#warn);
+  }
+
+  async #pageOf(visit: Visit): Promise<Page> {
+    const page = this.#pages.get(visit.params['page'] ?? 'overview');
+    if (page === undefined) throw new Rejection(404, 'There is no such page.');
+    return page(visit);
+  }
+
+  async #change(visit: Visit, address: string | undefined): Promise<DashboardResponse> {
+    try {
+      return respond(303, 'text/plain', '', { location: href(await this.#changes.start(visit, address)) });
+    } catch (error) {
+      const problem = visit.rejectionOf(error);
+      const html = await this.#withRejectedForm(visit, problem).catch(() => null);
+      if (html === null) throw problem;
+      return respond(problem.status, 'text/html', html);
+    }
+  }
+
+  /** Renders the page that a change came from, with its form as the user has left it. Returns null if it has no such form. */
+  async #withRejectedForm(change: Visit, problem: Rejection): Promise<string | null> {
+    const visit = this.#visitOf(backOf(change), change.request);
+    if (!PAGES_WITH_FIELDS.has(visit.params['page'])) return null;
+    const form = (visit.rejectedForm = { values: change.params, problem, isShown: false });
+    const page = await this.#pageOf(visit);
+    // An update would empty the form.
+    visit.isLive = false;
+    const html = await render(layout(visit, page));
+    return form.isShown ? html : null;
   }
 
   /** Stops the long changes, before their connections close. */

@@ -42,14 +42,23 @@ export interface Change {
   next?(): Params;
 }
 
-/** A request that cannot be served. Its message is shown. */
+/** A request that cannot be served. Its message is shown. `field` names the field of a form that the user must correct. */
 export class Rejection extends Error {
   constructor(
     readonly status: number,
     message: string,
+    readonly field?: string,
   ) {
     super(message);
   }
+}
+
+/** A form with fields whose change was rejected. Its page is shown again, with what the user has typed. */
+export interface RejectedForm {
+  readonly values: Params;
+  readonly problem: Rejection;
+  /** The page may no longer have the form, as when its job has finished. */
+  isShown: boolean;
 }
 
 /** The messages of other errors may name hosts or users. */
@@ -60,10 +69,16 @@ const EXPLAINED = [
   QueueNotClearableException,
 ];
 
+/** An error of the API begins with its method, which the user of a page has not called. */
+function withoutCall(message: string): string {
+  return message.replace(/^[\w.]+\(\): (.)/, (_, first: string) => first.toUpperCase());
+}
+
 /** One request, and what its user may see and do. */
 export class Visit {
   /** Whether the page refreshes itself. */
   isLive = true;
+  rejectedForm: RejectedForm | undefined;
   /** The token of the forms on this page. See `sent-forms.ts`. */
   readonly once = randomText(12, 'base64url');
   /** An age in the filter counts back from here, so all parts of a page have the same range. */
@@ -99,7 +114,7 @@ export class Visit {
     const { metadata, version, since: _, until: __, ...terms } = this.filterParams;
     const [, key, value = ''] = /^([^=]+)=(.*)$/s.exec(metadata ?? '') ?? [];
     if (metadata !== undefined && key === undefined)
-      throw new Rejection(400, 'Write the metadata as key=value.');
+      throw new Rejection(400, '"Metadata" must be a key and a value, such as tenant=acme.', 'metadata');
     return withoutUndefined({
       ...terms,
       ...this.#range,
@@ -109,16 +124,26 @@ export class Visit {
     });
   }
 
+  /** Why `filter` throws, if it does. */
+  get filterProblem(): Rejection | null {
+    try {
+      void this.filter;
+      return null;
+    } catch (error) {
+      return this.rejectionOf(error);
+    }
+  }
+
   get #range(): Pick<JobFilter, 'since' | 'until'> {
     const [since, until] = (['since', 'until'] as const).map((end) => {
       const text = this.params[end]?.replaceAll(/\s/g, ' ');
       const time = text ? boundIn(text, end, this.#now) : undefined;
       if (time === null)
-        throw new Rejection(400, `The field "${end === 'since' ? 'Since' : 'Until'}" must be ${TIME_FORMS}.`);
+        throw new Rejection(400, `"${end === 'since' ? 'Since' : 'Until'}" must be ${TIME_FORMS}.`, end);
       return time;
     });
     if (since && until && since > until)
-      throw new Rejection(400, 'The field "Since" must not be later than "Until".');
+      throw new Rejection(400, '"Since" must not be later than "Until".', 'since');
     return { since, until };
   }
 
@@ -166,7 +191,7 @@ export class Visit {
   rejectionOf(error: unknown): Rejection {
     if (error instanceof Rejection) return error;
     const { message } = errorText(error);
-    if (EXPLAINED.some((type) => error instanceof type)) return new Rejection(400, message);
+    if (EXPLAINED.some((type) => error instanceof type)) return new Rejection(400, withoutCall(message));
     this.warn(message);
     return new Rejection(503, safeError(error).message);
   }

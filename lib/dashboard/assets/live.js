@@ -115,7 +115,7 @@ show(main.dataset.live === 'true' ? 'Live' : 'Refresh');
 setTimeout(() => void keepUpdating(), confirmation ? 2 * INTERVAL_MS : INTERVAL_MS);
 
 // A reload, a bookmark or a copied link must lead to the page, and not to the change before it.
-if (new URLSearchParams(location.search).has('done'))
+if (new URLSearchParams(location.search).has('done') || main.querySelector('form[method=post] .problem'))
   history.replaceState(null, '', location.origin + location.pathname + main.dataset.query);
 
 zone.hidden = false;

@@ -14,10 +14,10 @@ import {
   time,
 } from '../components.js';
 import { errorPreview, searchable } from '../errors.js';
+import { filterForm } from '../filter-form.js';
 import { type Content, markup, type ResolvedContent } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
-import { filterForm } from './search.js';
 
 const MAX_ROWS = 50;
 

@@ -17,7 +17,6 @@ import {
   card,
   empty,
   facts,
-  field,
   jobLink,
   link,
   nameOf,
@@ -28,6 +27,7 @@ import {
   time,
 } from '../components.js';
 import { HIDDEN_ERROR, hidesErrors } from '../errors.js';
+import { DELAY } from '../fields.js';
 import { type Content, href, markup } from '../html.js';
 import { progressBarOf } from '../job-progress.js';
 import { rerunOffer } from '../rerun.js';
@@ -79,15 +79,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
     ...(!job.isTracked && { back: href({ page: 'queue', connection: site.name, queue }) }),
   };
   const isMovable = state === 'waiting' && !(job.timeline && job.startedAt);
-  const reschedule =
-    isMovable &&
-    button(
-      visit,
-      site,
-      'reschedule-job',
-      { id, queue },
-      { fields: field('Run in', 'delay', undefined, 'such as 30m') },
-    );
+  const reschedule = isMovable && button(visit, site, 'reschedule-job', { id, queue }, { fields: [DELAY] });
   const rerun = await rerunOffer(visit, job);
   const stack =
     failure?.stack && markup`<details><summary>Stack trace</summary>${pre(failure.stack)}</details>`;

@@ -5,6 +5,7 @@ import {
   hasGroups,
   type Interventions,
   isClearing,
+  isGroup,
   isPausedByOperator,
   keepsFailedJobs,
   type LimitsOverride,
@@ -17,13 +18,15 @@ import type { QueueMetrics } from '../../features/monitoring/index.js';
 import { formatAge, formatCount } from '../../internal/format.js';
 import { button } from '../actions.js';
 import { chart, historyCard, outcomeChart } from '../charts.js';
-import { attempt, badge, card, empty, facts, field, notes, queueLink, table } from '../components.js';
+import { attempt, badge, card, empty, facts, notes, queueLink, table } from '../components.js';
+import { CONCURRENCY, type Field, GROUP_CONCURRENCY, GROUP_RATE, RATE } from '../fields.js';
+import { filterForm } from '../filter-form.js';
 import { type Content, markup, type ResolvedContent } from '../html.js';
 import type { Page, Visit } from '../visit.js';
 import { breakdownCard } from './breakdown.js';
 import { bulkButtons } from './failures.js';
 import { countTiles } from './overview.js';
-import { filterForm, jobList, stateOf, stateTabs } from './search.js';
+import { jobList, stateOf, stateTabs } from './search.js';
 
 const LARGEST_GROUPS = 10;
 /** Until the user picks a list, the jobs leave room for the charts. */
@@ -59,7 +62,11 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const isKnown =
     Object.values(counts).some(Boolean) || (await site.names().catch((): string[] => [])).includes(queue);
   const bulk =
-    state === 'failed' && keepsFailedJobs(backend) && failed !== 0 && bulkButtons(visit, site, [queue]);
+    state === 'failed' &&
+    keepsFailedJobs(backend) &&
+    failed !== 0 &&
+    !visit.filterProblem &&
+    bulkButtons(visit, site, [queue]);
   const history = historyCard(visit, queue, (histories) => charts(histories, counts.ready));
   const breakdown = breakdownCard(visit, queue);
   const tabs = stateTabs(visit, state, [site], () => [queue]);
@@ -134,15 +141,11 @@ async function queuePause(visit: Visit, queue: string): Promise<ResolvedContent>
 
 type Limit = RateLimit | number | null | undefined;
 
-const LIMITS: readonly (readonly [
-  label: string,
-  field: string,
-  read: (limits?: LimitsOverride | null) => Limit,
-])[] = [
-  ['Concurrency', 'concurrency', (each) => each?.concurrency],
-  ['Rate', 'rate', (each) => each?.rate],
-  ['Concurrency per group', 'groupConcurrency', (each) => each?.perGroup?.concurrency],
-  ['Rate per group', 'groupRate', (each) => each?.perGroup?.rate],
+const LIMITS: readonly (readonly [field: Field, read: (limits?: LimitsOverride | null) => Limit])[] = [
+  [CONCURRENCY, (each) => each?.concurrency],
+  [RATE, (each) => each?.rate],
+  [GROUP_CONCURRENCY, (each) => each?.perGroup?.concurrency],
+  [GROUP_RATE, (each) => each?.perGroup?.rate],
 ];
 
 function formatLimit(limit: Limit): string {
@@ -154,7 +157,7 @@ function formatLimit(limit: Limit): string {
 async function limits(visit: Visit, queue: string, status: LimitStatus): Promise<ResolvedContent> {
   const { site } = visit;
   const kinds = hasGroups(site.connection.backend) ? LIMITS : LIMITS.slice(0, 2);
-  const values = kinds.map(([label, , read]) => [
+  const values = kinds.map(([{ label }, read]) => [
     label,
     [
       formatLimit(read(status.limits)),
@@ -162,9 +165,7 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
         markup` <span class="quiet">(configured: ${formatLimit(read(status.configured))})</span>`,
     ],
   ]);
-  const fields = kinds.map(([label, name]) =>
-    field(label, name, undefined, /rate/i.test(name) ? 'such as 100/1m' : 'such as 5'),
-  );
+  const fields = kinds.map(([field]) => field);
   const form = await button(visit, site, 'set-limits', { queue }, { fields });
   const help = notes([
     'An empty field stays as it is, and `none` lifts a limit. A change outlasts deploys, until you reset it.',
@@ -186,7 +187,8 @@ async function limits(visit: Visit, queue: string, status: LimitStatus): Promise
       : status.heldBy && notes([`The queue has reached its ${LIMIT_NAMES[status.heldBy]}.`]),
     interventions.override &&
       markup`<div class="note actions">An override applies, ${overrideAge(interventions.override)}. ${button(visit, site, 'reset-limits', { queue })}</div>`,
-    form && markup`<details data-key="edit"><summary>Change the limits</summary>${form}${help}</details>`,
+    form &&
+      markup`<details data-key="edit"${visit.rejectedForm?.isShown && ' open'}><summary>Change the limits</summary>${form}${help}</details>`,
   ];
 }
 
@@ -199,7 +201,7 @@ async function groups(visit: Visit, queue: string, status: LimitStatus): Promise
   const { site } = visit;
   const { largestGroups, pausedGroups = [] } = status;
   const others = [...new Set([visit.params['group'] ?? [], pausedGroups].flat())].filter(
-    (name) => !largestGroups.some(({ group }) => group === name),
+    (name) => isGroup(name) && !largestGroups.some(({ group }) => group === name),
   );
   const counted = others
     .splice(0, LARGEST_GROUPS)

@@ -19,8 +19,6 @@ import {
   badge,
   type Column,
   empty,
-  field,
-  hidden,
   jobLink,
   link,
   nextPage,
@@ -32,6 +30,7 @@ import {
   time,
 } from '../components.js';
 import { HIDDEN_ERROR, shownError } from '../errors.js';
+import { filterForm } from '../filter-form.js';
 import { type Content, type Html, markup } from '../html.js';
 import {
   isCut,
@@ -115,29 +114,6 @@ async function exactMatches({ admin }: Site, text: string, rest: JobFilter): Pro
   if (found)
     return matches(found, { ...rest, queues: undefined }, { keyHash: () => null }) ? [rowOf(found)] : [];
   return (await admin.search({ ...rest, key: text }).catch(() => null))?.jobs.map(rowOf) ?? [];
-}
-
-export function filterForm({ params, filterParams }: Visit): Html {
-  const {
-    text,
-    name,
-    group,
-    worker,
-    version,
-    metadata,
-    error,
-    signature,
-    since,
-    until,
-    cursor: _,
-    order: __,
-    ...kept
-  } = params;
-  return markup`<details data-key="filter" ${Object.values(filterParams).some(Boolean) && 'open'}><summary>Filter</summary><form class="fields" data-keeps-scroll>${hidden(kept)}${field('Text', 'text', text)}${field('Job name', 'name', name)}
-    ${field('Group', 'group', group)}${field('Metadata', 'metadata', metadata, 'key=value')}${field('Error', 'error', error)}
-    ${field('Worker', 'worker', worker)}${field('Version', 'version', version)}
-    <div class="range">${field('Since (UTC)', 'since', since, '2030-01-31 or 2h')}${field('Until (UTC)', 'until', until, '2030-01-31 09:00')}</div>
-    ${signature && field('Error signature', 'signature', signature)}<button>Filter</button></form></details>`;
 }
 
 /** It decides whether the page is live, so the page must wait for it. */

@@ -7,7 +7,6 @@ import {
   badge,
   card,
   empty,
-  field,
   jobLink,
   link,
   nextPage,
@@ -18,6 +17,7 @@ import {
   time,
   toneOf,
 } from '../components.js';
+import { SIGNAL, SIGNAL_DATA } from '../fields.js';
 import { type Content, href, markup, type ResolvedContent } from '../html.js';
 import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
@@ -31,7 +31,7 @@ export function stepsCard(visit: Visit, { id, queue, state, timeline }: Explaine
   const { site } = visit;
   const { steps, waitingFor, signals, deadline, isUndoing } = timeline;
   const [awaited] = waitingFor.flatMap((step) => step.signals);
-  const fields = [field('Signal', 'signal', awaited), field('Data as JSON', 'data', undefined, 'optional')];
+  const form = { fields: [SIGNAL, SIGNAL_DATA], values: { [SIGNAL.name]: awaited } };
   const remarks = [
     steps.length === 0 && 'No step has been stored.',
     steps.length > MAX_STEPS &&
@@ -49,7 +49,7 @@ export function stepsCard(visit: Visit, { id, queue, state, timeline }: Explaine
     [
       steps.length > 0 && stepChart(visit, steps.slice(-MAX_STEPS)),
       notes(remarks.filter((remark) => remark !== false)),
-      takesSignals && button(visit, site, 'signal-job', { id, queue }, { fields }),
+      takesSignals && button(visit, site, 'signal-job', { id, queue }, form),
     ],
     deadline && markup`<span class="quiet">Deadline ${absoluteTime(deadline)}</span>`,
   );

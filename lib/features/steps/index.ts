@@ -5,5 +5,6 @@ export { type Run, runGroupOf, STEPS_PREFIX } from './run-record.js';
 export * from './step-runs.js';
 export * from './steps-admin.js';
 export * from './steps.js';
+export { STEP_NAME } from './stored-step.js';
 export { STOPPED_PREFIX } from './stopped-record.js';
 export { describeWait, stepStatusOf } from './timeline.js';
