@@ -4,7 +4,7 @@ import { memory } from '../../lib/index.js';
 import { failJob } from '../cli/support/fail-job.js';
 import { newJob } from '../support/backends/jobs.js';
 import { memoryServers, wrap } from '../support/feature-fixture.js';
-import { Pay, startDashboard } from './support.js';
+import { linkIn, Pay, startDashboard } from './support.js';
 
 const many = (length: number) => Array.from({ length }, () => new Pay('a'));
 const idsIn = ({ text }) => [...text.matchAll(/<tr data-key="(\w{32})"/g)].map(([, id]) => id);
@@ -13,8 +13,6 @@ const countsIn = ({ text }) =>
   Object.fromEntries(
     [...text.matchAll(/>(\w+) <span class="count".*?>(.*?)</g)].map((match) => match.slice(1)),
   );
-const linkWith = (part: string, { text }) =>
-  new RegExp(`href="\\?([^"]*${part}[^"]*)"`).exec(text)[1].replaceAll('&#38;', '&');
 const startOn = (factory) => startDashboard(undefined, { connections: { default: factory } });
 
 test('the Jobs page is live, and lists and counts the jobs of the visible queues, newest first', async () => {
@@ -25,7 +23,7 @@ test('the Jobs page is live, and lists and counts the jobs of the visible queues
   const ids = [...(await queue.pushMany(many(30))), await queue.push(new Pay('a'), { queue: 'zip' })];
   await queue.push(new Pay('a'), { queue: 'payroll' });
   const first = await get({ page: 'search' });
-  expect([...idsIn(first), ...idsIn(await get(linkWith('cursor=', first)))]).toEqual(ids.toReversed());
+  expect([...idsIn(first), ...idsIn(await get(linkIn(first, 'cursor=')))]).toEqual(ids.toReversed());
   expect(isLive(first)).toBe(true);
   expect(countsIn(first)).toMatchObject({ all: '31', ready: '31', failed: '0', retrying: '–' });
   expect(countsIn(await get({ page: 'queue', queue: 'zip' }))).toMatchObject({ ready: '1' });
@@ -48,8 +46,8 @@ test('a long list of a custom backend links to its stored order', async () => {
   const { jobs } = await memoryServers();
   const { get, queue } = await startOn(() => wrap(jobs, {}));
   const ids = await queue.pushMany(many(201));
-  const first = await get(linkWith('order=stored', await get({ page: 'search' })));
-  expect([...idsIn(first), ...idsIn(await get(linkWith('cursor=', first)))]).toEqual(ids.slice(0, 50));
+  const first = await get(linkIn(await get({ page: 'search' }), 'order=stored'));
+  expect([...idsIn(first), ...idsIn(await get(linkIn(first, 'cursor=')))]).toEqual(ids.slice(0, 50));
 });
 
 test("no live page reads a broker's failed jobs", async () => {

@@ -46,6 +46,14 @@ export function formIn({ text }: { text: string }, action: string): Params {
   return form;
 }
 
+/** Returns the query of the first link on a page that has `part` in it. */
+export function linkIn({ text }: { text: string }, part: string): string {
+  const queries = [...text.matchAll(/href="\?(.*?)"/g)].map(([, query]) => query!.replaceAll('&#38;', '&'));
+  const query = queries.find((each) => each.includes(part));
+  if (query === undefined) throw new Error(`The page has no link with ${part}.`);
+  return query;
+}
+
 /** Starts an application with a global prefix and the dashboard. */
 export async function startDashboard(
   options: Parameters<typeof QueueDashboardModule.register>[0] = { allowAnonymous: true },

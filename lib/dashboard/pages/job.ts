@@ -5,6 +5,7 @@ import {
   START_OUTCOMES,
   startNotes,
   stateNameOf,
+  type WaitReason,
   whyNoArgs,
 } from '../../api/index.js';
 import type { JobStart, StartOutcome } from '../../features/tracking/index.js';
@@ -17,7 +18,7 @@ import {
   card,
   empty,
   facts,
-  jobLink,
+  jobParams,
   link,
   nameOf,
   notes,
@@ -30,6 +31,7 @@ import { HIDDEN_ERROR, hidesErrors } from '../errors.js';
 import { DELAY } from '../fields.js';
 import { type Content, href, markup } from '../html.js';
 import { progressBarOf } from '../job-progress.js';
+import { canCancel, canDelete, canReschedule, canRetry, canRunNow } from '../possible-changes.js';
 import { rerunOffer } from '../rerun.js';
 import type { Site } from '../site.js';
 import { type Page, Rejection, type Visit } from '../visit.js';
@@ -67,7 +69,7 @@ function readJob(visit: Visit) {
 export async function jobPage(visit: Visit): Promise<Page> {
   const { site } = visit;
   const { job: found, values, unknowns } = await readJob(visit);
-  if (found === null) return notFound(visit, unknowns);
+  if (found === null) return (await untrackedLinkPage(visit)) ?? notFound(visit, unknowns);
   const job = await viewableOf(visit, found);
   visit.isLive ||= job.isTracked && job.state !== 'failed';
   const { id, queue, state, reasons, error, failure } = job;
@@ -78,8 +80,8 @@ export async function jobPage(visit: Visit): Promise<Page> {
     queue,
     ...(!job.isTracked && { back: href({ page: 'queue', connection: site.name, queue }) }),
   };
-  const isMovable = state === 'waiting' && !(job.timeline && job.startedAt);
-  const reschedule = isMovable && button(visit, site, 'reschedule-job', { id, queue }, { fields: [DELAY] });
+  const reschedule =
+    canReschedule(job) && button(visit, site, 'reschedule-job', { id, queue }, { fields: [DELAY] });
   const rerun = await rerunOffer(visit, job);
   const stack =
     failure?.stack && markup`<details><summary>Stack trace</summary>${pre(failure.stack)}</details>`;
@@ -87,19 +89,16 @@ export async function jobPage(visit: Visit): Promise<Page> {
     title: nameOf(job),
     lead: [badge(stateNameOf(job)), markup` <code>${bullMqIdOf(job) ?? id}</code>`],
     actions: [
-      failure && [
-        job.name !== null && button(visit, site, 'retry-job', target),
-        button(visit, site, 'delete-job', target),
-      ],
+      canRetry(job) && button(visit, site, 'retry-job', target),
+      canDelete(job) && button(visit, site, 'delete-job', target),
       rerun.isPossible && button(visit, site, 'rerun-job', target),
-      isMovable && job.runAt && button(visit, site, 'run-job', target),
-      (state === 'waiting' || (state === 'running' && job.isTracked)) &&
-        button(visit, site, 'cancel-job', target),
+      canRunNow(job) && button(visit, site, 'run-job', target),
+      canCancel(job) && button(visit, site, 'cancel-job', target),
     ],
     body: [
       (state === 'waiting' || reasons.length + unknowns.length > 0) &&
         card(state === 'running' && reasons[0]?.code !== 'budget' ? 'Its worker' : 'Why it waits', [
-          markup`<ul class="list">${reasons.map(({ message }) => markup`<li>${message}</li>`)}</ul>`,
+          markup`<ul class="list">${reasons.map((reason) => reasonItem(site, reason))}</ul>`,
           notes(unknowns),
           reschedule,
         ]),
@@ -111,7 +110,7 @@ export async function jobPage(visit: Visit): Promise<Page> {
       card('Details', [details(site, job), rerun.note]),
       markup`<div class="columns" data-key="values">${values}</div>`,
       runCards(site, job),
-      chainCard(site, chain),
+      chainCard(site, job, chain),
     ],
   };
 }
@@ -122,9 +121,12 @@ async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob
   const { error, failure, startHistory, timeline: steps } = job;
   await visit.assertMay('view', site, job.queue);
   const reasons = await Promise.all(
-    job.reasons.map(async ({ code, message, queues = [] }) => {
-      const allowed = await Promise.all(queues.map((queue) => visit.may('view', site, queue)));
-      return { code, message: allowed.includes(false) ? 'It waits for other jobs of its flow.' : message };
+    job.reasons.map(async (reason) => {
+      const allowed = await Promise.all((reason.queues ?? []).map((queue) => visit.may('view', site, queue)));
+      const message = reason.job
+        ? 'It waits for an earlier job of its chain.'
+        : 'It waits for other jobs of its flow.';
+      return allowed.includes(false) ? { code: reason.code, message } : reason;
     }),
   );
   const errors = [job, ...(startHistory?.starts ?? []), ...(steps?.steps ?? [])].flatMap(
@@ -146,6 +148,35 @@ async function viewableOf(visit: Visit, job: ExplainedJob): Promise<ExplainedJob
       ...steps,
       steps: steps.steps.map((step) => (step.childId && step.error ? { ...step, error: hidden } : step)),
     },
+  };
+}
+
+function reasonItem(site: Site, { message, job }: Pick<WaitReason, 'message' | 'job'>): Content {
+  return markup`<li><p>${message} ${job && link(jobParams(site, job), 'Open the earlier job')}</p></li>`;
+}
+
+/** A later job of a chain without a status is stored only inside an earlier job. The link from that job's page has its id. */
+async function untrackedLinkPage(visit: Visit): Promise<Page | null> {
+  const { site, params } = visit;
+  const { id, after } = params;
+  if (after === undefined) return null;
+  const { earlier, later } = await visit.read(site, ['link', after, id], async () => {
+    const { job } = await site.admin.explain(after);
+    return {
+      earlier: job && { id: job.id, name: job.name, queue: job.queue },
+      later: job?.chain.find((each) => each.id === id),
+    };
+  });
+  if (!earlier || !later) return null;
+  for (const { queue } of [earlier, later]) await visit.assertMay('view', site, queue);
+  const message = `It waits for an earlier job of its chain, ${nameOf(earlier)} (${earlier.id}).`;
+  return {
+    title: nameOf(later),
+    lead: [badge('blocked'), markup` <code>${id}</code>`],
+    body: card('Why it waits', [
+      markup`<ul class="list">${reasonItem(site, { message, job: earlier })}</ul>`,
+      notes(['Add `track: true` to this job to see its details before its turn.']),
+    ]),
   };
 }
 
@@ -210,8 +241,11 @@ function outputCard({ output }: ExplainedJob): Content {
   return parts.length > 0 && card('Output', parts);
 }
 
-function chainCard(site: Site, chain: ExplainedJob['chain']): Content {
-  const items = chain.map((later) => markup`<li>${jobLink(site, later)}</li>`);
+function chainCard(site: Site, { id }: ExplainedJob, chain: ExplainedJob['chain']): Content {
+  const items = chain.map(
+    (later) =>
+      markup`<li>${link({ ...jobParams(site, later), after: id }, nameOf(later))} <code class="quiet">…${shortIdOf(later.id)}</code></li>`,
+  );
   return chain.length > 0 && card('Next in its chain', markup`<ol class="list">${items}</ol>`);
 }
 
