@@ -23,6 +23,7 @@ import {
 } from './fields.js';
 import { href, type Html, markup, type Params } from './html.js';
 import type { DashboardAction } from './options.js';
+import { canCancel, canDelete, canRetry, canRunNow } from './possible-changes.js';
 import { rerunChange } from './rerun.js';
 import type { Site } from './site.js';
 import { trimmed } from './trim.js';
@@ -130,11 +131,17 @@ async function clear(visit: Visit): Promise<Change> {
   const { site, params } = visit;
   const queue = visit.required('queue');
   const group = params['group'] && (await groupOf(visit, queue));
-  return {
-    queues: [queue],
-    caveat: isNamedLikeOutbox(queue)
+  const caveats = [
+    site.connection.hasStateStore &&
+      'A batch or flow that has one of these jobs will fail, and jobs that depend on them may be skipped.',
+    'The later jobs of their chains will never run.',
+    isNamedLikeOutbox(queue)
       ? 'An outbox holds committed jobs of all queues. They would never reach the broker.'
       : outboxOf(site.connection) && 'Jobs that are still in the outbox are kept.',
+  ];
+  return {
+    queues: [queue],
+    caveat: caveats.filter(Boolean).join(' '),
     remaining: async () => (group ? (await site.admin.group(queue, group)).waiting : site.queue.size(queue)),
     async question() {
       const status = group ? await site.admin.group(queue, group) : null;
@@ -253,19 +260,35 @@ export const ACTIONS = {
       'Forget',
     ),
   },
-  'retry-jobs': { label: 'Retry', permission: 'retry', asks: true, prepare: onSelected('Retry', retry) },
+  'retry-jobs': {
+    label: 'Retry',
+    permission: 'retry',
+    asks: true,
+    prepare: onSelected({ verb: 'Retry', kind: 'failed', fits: canRetry, change: retry }),
+  },
   'delete-jobs': {
     label: 'Delete',
     permission: 'delete',
     asks: true,
-    prepare: onSelected('Delete', forget, true),
+    prepare: onSelected({ verb: 'Delete', kind: 'failed', fits: canDelete, change: forget, isFinal: true }),
   },
-  'run-jobs': { label: 'Run now', permission: 'reschedule', asks: true, prepare: onSelected('Run', runNow) },
+  'run-jobs': {
+    label: 'Run now',
+    permission: 'reschedule',
+    asks: true,
+    prepare: onSelected({ verb: 'Run', kind: 'delayed', fits: canRunNow, change: runNow }),
+  },
   'cancel-jobs': {
     label: 'Cancel jobs',
     permission: 'cancel',
     asks: true,
-    prepare: onSelected('Cancel', cancel, true),
+    prepare: onSelected({
+      verb: 'Cancel',
+      kind: 'unfinished',
+      fits: canCancel,
+      change: cancel,
+      isFinal: true,
+    }),
   },
   'retry-failures': { label: 'Retry', permission: 'retry', asks: true, prepare: onFailures('retryMatching') },
   'delete-failures': {
@@ -413,7 +436,7 @@ export async function selectionForm(
       .map(({ queue }) => visit.may(action.permission, site, queue));
     if ((await Promise.all(allowed)).includes(true))
       buttons.push(
-        markup`<button name="do" value="${name}" data-key="${name}" class="${isDestructive(action) && 'danger'}">${action.label}</button>`,
+        markup`<button name="do" value="${name}" data-key="${name}" data-states="${states.join(' ')}" class="${isDestructive(action) && 'danger'}">${action.label}</button>`,
       );
   }
   if (buttons.length === 0) return null;

@@ -140,37 +140,67 @@ export function selectedIn({ params }: Visit): { readonly id: string; readonly q
   );
 }
 
-/** Changes each selected job. It skips one that is gone, or whose state does not allow the change. */
-export function onSelected(
-  verb: string,
-  change: JobChange,
-  isFinal = false,
-): (visit: Visit) => Promise<Change> {
+/** A change that can be made to the selected rows of a list. */
+export interface SelectionChange {
+  readonly verb: string;
+  /** The adjective for the jobs that it fits. */
+  readonly kind: string;
+  fits(job: ExplainedJob): boolean;
+  readonly change: JobChange;
+  readonly isFinal?: true;
+}
+
+/** Changes the selected jobs that the question has counted. It skips one that is gone, or whose state does not allow the change. */
+export function onSelected({
+  verb,
+  kind,
+  fits,
+  change,
+  isFinal,
+}: SelectionChange): (visit: Visit) => Promise<Change> {
   return async (visit) => {
     const { site } = visit;
     const selected = selectedIn(visit);
     if (selected.length === 0 || selected.length > MAX_SELECTED)
       throw new Rejection(400, `Select from 1 to ${MAX_SELECTED} jobs.`);
-    const jobs: ExplainedJob[] = [];
+    const found: ExplainedJob[] = [];
     // Two scans of a broker's queue would hide jobs from each other.
     for (const query of selected) {
       const { job } = await explain(site.connection, { ...query, scanAll: true }, () => site.fleet(false));
-      if (job !== null) jobs.push(job);
+      if (job !== null) found.push(job);
     }
-    if (jobs.length === 0) throw new Rejection(404, 'These jobs no longer exist.');
-    const losses = [
-      jobs.some(({ chain, batchId }) => chain.length > 0 || batchId) &&
+    if (found.length === 0) throw new Rejection(404, 'These jobs no longer exist.');
+    const jobs = found.filter(fits);
+    const others = selected.filter(({ id }) => !jobs.some((job) => job.id === id));
+    const assertAny = (): void => {
+      if (jobs.length === 0)
+        throw new Rejection(
+          409,
+          'Nothing can be changed, because the state of these jobs does not allow it.',
+        );
+    };
+    const caveats = [
+      others.length > 0 &&
+        `This leaves out ${formatJobs(others.length, 'selected')} whose state does not allow it.`,
+      isFinal &&
+        jobs.some(({ chain, batchId }) => chain.length > 0 || batchId) &&
         'This also affects the rest of their chains, batches or flows.',
       verb === 'Delete' &&
         jobs.some(({ timeline }) => timeline?.owed) &&
         'Some have unfinished undos, which will then never run.',
+      isFinal && FINAL,
     ];
     return {
-      queues: [...new Set(jobs.map(({ queue }) => queue))],
-      caveat: isFinal ? [...losses.filter(Boolean), FINAL].join(' ') : null,
-      question: async () =>
-        `${verb} ${formatJobs(jobs.length, 'selected')}: ${[...new Set(jobs.map(nameOf))].join(', ')}?`,
+      // If no job fits, the user learns even that only with the permission.
+      queues: [...new Set((jobs.length > 0 ? jobs : found).map(({ queue }) => queue))],
+      caveat: caveats.filter(Boolean).join(' '),
+      async question(remember) {
+        assertAny();
+        remember(Object.fromEntries(others.map(({ id }) => [`job:${id}`, undefined])));
+        return `${verb} ${formatJobs(jobs.length, kind)}: ${[...new Set(jobs.map(nameOf))].join(', ')}?`;
+      },
       async run() {
+        assertAny();
         let changed = 0;
         const parents: FailedParent[] = [];
         const sorted = verb === 'Retry' ? await inOrderOfFailure(site.connection.backend, jobs) : jobs;

@@ -126,9 +126,20 @@ zone.addEventListener('click', () => {
 });
 showTimes(main);
 
+/** Offers only the changes that fit a ticked row, and keeps "Select all" in line with the rows. */
+function showSelection(form) {
+  const rows = [...form.elements].filter(({ dataset }) => dataset.state);
+  const ticked = rows.filter(({ checked }) => checked);
+  form.querySelector('[data-selects-all]').checked = ticked.length === rows.length;
+  for (const button of form.querySelectorAll('button'))
+    button.hidden = !ticked.some(({ dataset }) => button.dataset.states.split(' ').includes(dataset.state));
+}
+
 main.addEventListener('change', ({ target }) => {
+  if (target.type !== 'checkbox') return;
   if (target.matches('[data-selects-all]'))
     for (const box of target.form.elements) box.checked = target.checked;
+  showSelection(target.form);
 });
 
 // The second click of a double click may hit the next page, where Resume has taken the place of Pause.

@@ -159,9 +159,9 @@ export async function jobList(
 
 /** With `formId`, each row has a checkbox of that form. */
 function jobTable(visit: Visit, site: Site, rows: readonly JobRow[], formId: string | null): Html {
-  const checkbox = ({ id, queue, name }: JobRow): Content =>
+  const checkbox = ({ id, queue, name, state }: JobRow): Content =>
     formId &&
-    markup`<input type="checkbox" form="${formId}" name="job:${id}" value="${queue}" aria-label="Select ${name} ${id}">`;
+    markup`<input type="checkbox" form="${formId}" name="job:${id}" value="${queue}" data-state="${state}" aria-label="Select ${name} ${id}">`;
   const queueColumn: Column<JobRow> = ['Queue', ({ queue }) => queueLink(site, queue)];
   return table(rows, ({ id }) => id, [
     [
