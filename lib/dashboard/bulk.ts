@@ -7,6 +7,7 @@ import { inOrderOfFailure } from '../queue/index.js';
 import { FINAL, nameOf } from './components.js';
 import { searchable, shownError } from './errors.js';
 import type { Params } from './html.js';
+import type { Site } from './site.js';
 import { type Change, Rejection, type Visit } from './visit.js';
 
 const MAX_SELECTED = 100;
@@ -140,6 +141,17 @@ export function selectedIn({ params }: Visit): { readonly id: string; readonly q
   );
 }
 
+async function explainAll(site: Site, selected: ReturnType<typeof selectedIn>): Promise<ExplainedJob[]> {
+  const jobs: ExplainedJob[] = [];
+  // Two scans of a broker's queue would hide jobs from each other.
+  for (const query of selected) {
+    const { job } = await explain(site.connection, { ...query, scanAll: true }, () => site.fleet(false));
+    if (job !== null) jobs.push(job);
+  }
+  if (jobs.length === 0) throw new Rejection(404, 'These jobs no longer exist.');
+  return jobs;
+}
+
 /** A change that can be made to the selected rows of a list. */
 export interface SelectionChange {
   readonly verb: string;
@@ -163,13 +175,7 @@ export function onSelected({
     const selected = selectedIn(visit);
     if (selected.length === 0 || selected.length > MAX_SELECTED)
       throw new Rejection(400, `Select from 1 to ${MAX_SELECTED} jobs.`);
-    const found: ExplainedJob[] = [];
-    // Two scans of a broker's queue would hide jobs from each other.
-    for (const query of selected) {
-      const { job } = await explain(site.connection, { ...query, scanAll: true }, () => site.fleet(false));
-      if (job !== null) found.push(job);
-    }
-    if (found.length === 0) throw new Rejection(404, 'These jobs no longer exist.');
+    const found = await explainAll(site, selected);
     const jobs = found.filter(fits);
     const others = selected.filter(({ id }) => !jobs.some((job) => job.id === id));
     const assertAny = (): void => {

@@ -6,7 +6,8 @@ import { memoryServers } from '../support/feature-fixture.js';
 import { formIn, MARKUP, Pay, startDashboard } from './support.js';
 
 const padded = (text: string) => `\u00a0 ${text} \u200b\t`;
-const invalidField = ({ text }) => /<input name="(\w+)" value="(.*?)"[^>]*aria-invalid/.exec(text)?.slice(1);
+const invalidField = ({ text }) =>
+  /<input name="(\w+)" value="([^"]*)"[^>]*aria-invalid/.exec(text)?.slice(1);
 const problemIn = ({ text }) => /role="alert">(.*?)</.exec(text)?.[1];
 
 async function waitingFor(name: string) {

@@ -40,18 +40,7 @@ export async function queuePage(visit: Visit): Promise<Page> {
   const state = stateOf(visit);
   const status = () =>
     visit.read(site, ['limits', queue], () => site.admin.limits(queue, { groups: LARGEST_GROUPS }));
-  const controls = markup`<div class="columns" data-key="controls">${card(
-    'Limits',
-    attempt(visit, async () => limits(visit, queue, await status())),
-  )}
-    ${
-      hasGroups(backend) &&
-      card(
-        'Groups',
-        attempt(visit, async () => groups(visit, queue, await status())),
-        site.connection.hasStateStore && markup`<span class="quiet">Without parked jobs</span>`,
-      )
-    }</div>`;
+  const controls = controlCards(visit, queue, status);
   const isPreview = !params['state'] && !params['cursor'] && !Object.values(visit.filterParams).some(Boolean);
   // The count comes first, because a broker does not count the failed jobs that are being read.
   const counts = await visit.read(site, ['counts', queue], () => site.queue.counts(queue));
@@ -95,6 +84,22 @@ export async function queuePage(visit: Visit): Promise<Page> {
       controls,
     ],
   };
+}
+
+function controlCards(visit: Visit, queue: string, status: () => Promise<LimitStatus>): Content {
+  const { site } = visit;
+  return markup`<div class="columns" data-key="controls">${card(
+    'Limits',
+    attempt(visit, async () => limits(visit, queue, await status())),
+  )}
+    ${
+      hasGroups(site.connection.backend) &&
+      card(
+        'Groups',
+        attempt(visit, async () => groups(visit, queue, await status())),
+        site.connection.hasStateStore && markup`<span class="quiet">Without parked jobs</span>`,
+      )
+    }</div>`;
 }
 
 function budgetBadge({ budgetWaits = [] }: LimitStatus): ResolvedContent {
