@@ -53,7 +53,7 @@ test.each([
 test('the one tenant whose jobs keep deferring is named, although others succeed', async () => {
   const staged = await stage();
   await tenants(staged, 'defer');
-  await staged.work(190);
+  await staged.work(910);
   await staged.push('0', 5);
   await pass(6);
   expect((await theConcern(staged, 'deferring')).message).toContain('acme');

@@ -21,10 +21,10 @@ export function act(label) {
   return label === 'hang' ? never() : Number(label) && new Promise((end) => setTimeout(end, label * 1_000));
 }
 
-export async function stage({ monitoring = true, capabilities = {} } = {}) {
+export async function stage({ monitoring = true, capabilities = {}, limits = undefined } = {}) {
   // The history is kept by minute and hour, so most incidents here cross both.
   vi.setSystemTime('2030-01-01T00:59:55Z');
-  const servers = await memoryServers();
+  const servers = await memoryServers({ limits });
   Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, ...capabilities } });
   const site = new Site(servers, () => ({ monitoring }));
   site.plain = act;

@@ -14,7 +14,13 @@ import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import { type FindingAction, withAction } from '../findings/finding.js';
 import { measuredWaitSeconds, runsWithin, trendOf } from './backlog-history.js';
 import { slotsFor, watches } from './fleet.js';
-import { limitCause, limitHolding, QUEUE_PAUSE_KEY, type ReachedLimit } from './limit-causes.js';
+import {
+  isBacklogOfFewGroups,
+  limitCause,
+  limitHolding,
+  QUEUE_PAUSE_KEY,
+  type ReachedLimit,
+} from './limit-causes.js';
 
 /** Why the jobs of one queue wait. The level is `ok` while that needs no action, as for a backlog that is draining. */
 export interface QueueFinding extends Finding {
@@ -44,6 +50,9 @@ export interface Observation {
   /** The last ten minutes, if the queue is monitored and late. */
   readonly points: readonly MetricsPoint[];
 }
+
+/** A tenant may wait this long behind its own limit, before a backlog that does not drain needs attention. */
+const TENANT_WAIT_SECONDS = 3_600;
 
 type Diagnosis = Omit<QueueFinding, 'queue'>;
 
@@ -77,7 +86,8 @@ function backlogFinding(
   const { slots, free } = slotsFor(queue, workers ?? []);
   // A worker may have reported in the moment between two jobs.
   const held = Math.max(before.reserved ?? 0, after.reserved ?? 0);
-  const isIdle = Math.min(free, slots - held) > slots / 2;
+  const idle = Math.min(free, slots - held);
+  const isIdle = idle > slots / 2;
   const waitSeconds = before.oldestReadySeconds ?? measuredWaitSeconds(points);
   const trend = trendOf(points, { before: before.ready, after: after.ready, observeSeconds, waitSeconds });
   const isHarmless = trend.direction === 'draining' || trend.direction === 'starting';
@@ -86,8 +96,9 @@ function backlogFinding(
   if (limit || (isIdle && seen.limits[0]?.limits)) {
     const limits = seen.limits.find(Boolean)?.limits ?? null;
     const { text, action, target, ...named } = limitCause(limit, { ...seen, limits });
+    const isByDesign = waitSeconds < TENANT_WAIT_SECONDS && idle > 0 && onlyTenantsWait(seen, limit);
     // The jobs that a pause holds back do not drain with the others.
-    const level = isHarmless && named.intervention === undefined ? ok : warning;
+    const level = (isHarmless || isByDesign) && named.intervention === undefined ? ok : warning;
     const finding = level(
       topic,
       `${backlog}, held back by ${text}. ${trend.text}`,
@@ -121,6 +132,20 @@ function backlogFinding(
     cause: 'workers-busy',
     ...warning(topic, `${waits}, and its workers are behind. ${evidence}`, fix),
   };
+}
+
+/** A limit for each group is meant to make a large tenant wait. That holds only while the tenant's jobs move. */
+function onlyTenantsWait(seen: Observation, limit: ReachedLimit | null): boolean {
+  const { queue, before, limits, workers, points, waitedSeconds } = seen;
+  const status = limits.findLast(Boolean);
+  if (!status || !isBacklogOfFewGroups(status, limit, before.ready)) return false;
+  const groupedJobs = (workers ?? []).flatMap(({ jobs }) =>
+    jobs.filter((job) => job.queue === queue && job.group),
+  );
+  const mayHang = groupedJobs.some(
+    ({ startedAt, progressAt }) => secondsSince(new Date(progressAt ?? startedAt)) >= waitedSeconds,
+  );
+  return !mayHang && runsWithin(points, RECENT_MS / 1_000) > 0;
 }
 
 /** It is a note at first, because an autoscaler or a process manager may be starting a worker. */

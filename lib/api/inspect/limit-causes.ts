@@ -13,6 +13,8 @@ import type { FindingActionName } from '../findings/finding.js';
 export const CHECKED_GROUPS = 100;
 /** A limit is the cause of a backlog if it holds this share of it. */
 const HELD_SHARE = 0.8;
+/** If more groups share a backlog, their limit may be too low for all of them. */
+const FEW_GROUPS = 3;
 
 export const LIMIT_NAMES: Readonly<Record<LimitReason, string>> = {
   concurrency: 'concurrency limit',
@@ -70,6 +72,19 @@ export function limitHolding(
     each.heldBy === 'concurrency' && waitsForBudget(each.group) ? 'budget' : each.heldBy;
   const isShared = held.every((group) => reasonOf(group) === reasonOf(first));
   return { reason: isShared ? reasonOf(first) : null, groups: held.map(({ group }) => group) };
+}
+
+/** Whether a few groups have most ready jobs, and nothing but the limit of each group holds them back. */
+export function isBacklogOfFewGroups(
+  { limits, largestGroups }: LimitStatus,
+  reached: ReachedLimit | null,
+  ready: number,
+): boolean {
+  const isOwnLimit =
+    reached === null ||
+    (reached.groups.length > 0 && ['concurrency', 'rate', 'budget'].includes(reached.reason ?? ''));
+  const waiting = largestGroups.slice(0, FEW_GROUPS).reduce((sum, group) => sum + group.waiting, 0);
+  return Boolean(limits?.perGroup) && isOwnLimit && waiting >= ready * HELD_SHARE;
 }
 
 /** `reached` is null if the queue has limits, but none was reached at the moments when they were read. */

@@ -91,7 +91,13 @@ function findingOf(seen: Observed, outcome: Outcome, cause: string, verdict: Ver
     level,
     message,
     mend: level === 'ok' ? null : fix,
-    ...aboutJobs(connection, level === 'ok' ? 'some-failures' : cause, queue, state, filter),
+    ...aboutJobs(
+      connection,
+      level === 'ok' && cause === 'failing' ? 'some-failures' : cause,
+      queue,
+      state,
+      filter,
+    ),
     example,
     covers: example && [errorEvent(queue, example.error)],
     // A failing schedule covers the failures of its own class.

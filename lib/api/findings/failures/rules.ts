@@ -3,14 +3,16 @@
 import { missingKeyIdIn } from '../../../encryption/index.js';
 import {
   DAY_MS,
+  type ErrorSample,
   HOUR_MS,
   mayRun,
   MINUTE_MS,
   periodsSince,
   RECENT_MS,
+  type WorkerInfo,
 } from '../../../features/monitoring/index.js';
 import { Steps } from '../../../features/steps/index.js';
-import { formatCount, formatJobs, formatWhen, secondsSince } from '../../../internal/format.js';
+import { formatAge, formatCount, formatJobs, formatWhen, secondsSince } from '../../../internal/format.js';
 import { truncateText } from '../../../queue/truncate.js';
 import { type JobSummary, SAMPLE_SIZE } from '../../inspect/index.js';
 import { compare, type Comparison, narrowedTo, rateOf, totalOf } from '../comparison.js';
@@ -36,7 +38,10 @@ import {
 const MANY = { share: 0.02, count: 10 };
 /** From this share of failed attempts on, retries do not help. Where every job succeeds on its second attempt, it is a half. */
 const HOPELESS_SHARE = 0.8;
-const DEFERRING = { ms: 3 * MINUTE_MS, times: 20 };
+/** Jobs that poll defer themselves by design, so only a long time without any success needs attention. */
+const DEFERRING = { times: 20, noteMs: 3 * MINUTE_MS, warningMs: 15 * MINUTE_MS };
+/** Old and new workers may run side by side for this long. */
+const ROLLOUT_MS = 10 * MINUTE_MS;
 
 const ADD_KEY = 'add that key to the connection of every worker';
 const ADD_CLASS = 'deploy workers that have the class, or give the renamed class its old name in `aliases`';
@@ -195,24 +200,28 @@ export function postponements(seen: Observed): Verdict | null {
   if (!job) return null;
   const name = job.name ?? '(malformed)';
   const sample = errors.find((each) => each.name === name);
-  const lacking = workers.filter((worker) => !mayRun(worker, queue, name)).length;
-  // A job stays postponed for a while after the deploy that lets it run.
-  const isDeployed =
-    sample && workers.every((each) => each.name !== sample.worker || Number(each.startedAt) > sample.at);
+  const able = workers.filter((worker) => mayRun(worker, queue, name));
+  const lacking = workers.length - able.length;
+  const isNew =
+    jobs.length > 0 && jobs.every(({ pushedAt }) => pushedAt && secondsSince(pushedAt) < waitedSeconds);
+  // A job stays postponed for a while after the deploy that lets it run. Without a sample, the worker that postponed a new
+  // job has yet to report, and may be an old one that is stopping.
+  const isDeployed = sample ? !workers.some((each) => mayHaveSent(each, sample)) : isNew;
   if (workers.length > 0 && lacking === 0 && isDeployed) return null;
   const keyId = missingKeyIdIn(`${jobs[0]?.error?.message} ${sample?.error}`);
   // The workers that have the class cannot run the job either, unless one of them has the key.
-  const isLockedForAll =
-    keyId !== undefined && !workers.some((each) => mayRun(each, queue, name) && each.keyIds?.includes(keyId));
+  const isLockedForAll = keyId !== undefined && !able.some(({ keyIds }) => keyIds?.includes(keyId));
   const isCanary = lacking > 0 && lacking < workers.length && !isLockedForAll;
-  const isNew =
-    jobs.length > 0 && jobs.every(({ pushedAt }) => pushedAt && secondsSince(pushedAt) < waitedSeconds);
   const verdict = (reason: string, fix: string): Verdict => ({
     level: isCanary || isNew ? 'warning' : 'problem',
     message: `has jobs named ${truncateText(name, 120)}, ${reason}`,
     fix,
     where: { dimension: 'name', values: [name] },
   });
+  if (isCanary && isRollingOut(able, workers)) {
+    const reason = `which wait for its newer workers: that class is still missing in ${lacking} of ${workers.length}`;
+    return { ...verdict(reason, ADD_CLASS), level: 'ok' };
+  }
   if (isCanary) {
     const reason = `and its workers have different classes: that class is missing in ${lacking} of ${workers.length}`;
     return verdict(reason, `finish or roll back the deploy, if there is one. ${OWN_QUEUES}`);
@@ -222,6 +231,23 @@ export function postponements(seen: Observed): Verdict | null {
   return verdict('which its workers cannot rebuild', FIT_CODE);
 }
 
+function mayHaveSent({ name, appVersion, startedAt }: WorkerInfo, sample: ErrorSample): boolean {
+  const { worker, version = appVersion, at } = sample;
+  return name === worker && appVersion === version && Number(startedAt) <= at;
+}
+
+/** Whether the workers with a class have recently joined older ones of their own service, which share other classes with them. */
+function isRollingOut(able: readonly WorkerInfo[], all: readonly WorkerInfo[]): boolean {
+  const firstStartOf = (workers: readonly WorkerInfo[]): number =>
+    Math.min(...workers.map(({ startedAt }) => Number(startedAt)));
+  const others = all.filter((worker) => !able.includes(worker));
+  const classes = new Set(able.flatMap(({ jobNames }) => jobNames ?? []));
+  const isOneService =
+    classes.size === 0 || others.every(({ jobNames }) => jobNames?.some((name) => classes.has(name)));
+  const startedAt = firstStartOf(able);
+  return isOneService && firstStartOf(others) < startedAt && Date.now() - startedAt < ROLLOUT_MS;
+}
+
 /** A deferral spends no attempt, so such jobs never fail. */
 export function deferrals({ counts, periods }: Observed): Verdict | null {
   const comparison = compare(periods, 'deferred', Date.now() - RECENT_MS);
@@ -229,11 +255,17 @@ export function deferrals({ counts, periods }: Observed): Verdict | null {
   if (deferred === 0 || (counts.delayed === 0 && !counts.ready && !counts.parked)) return null;
   const { where } = courseOf(comparison, 'deferred');
   const unbroken = sinceSuccess(narrowedTo(periods, where)).filter(({ total }) => total.deferred > 0);
-  const ms = (unbroken.at(-1)?.to ?? 0) - (unbroken[0]?.from ?? 0);
-  if (ms < DEFERRING.ms || totalOf(unbroken).deferred < DEFERRING.times) return null;
+  const from = unbroken[0]?.from ?? 0;
+  const ms = (unbroken.at(-1)?.to ?? 0) - from;
+  if (ms < DEFERRING.noteMs || totalOf(unbroken).deferred < DEFERRING.times) return null;
   const message = sentences(
     `has jobs that keep deferring themselves, ${formatCount(deferred)} times ${describeSpan(comparison.periods)}`,
     describeCounts(comparison, 'deferred'),
+    `None of them has succeeded for ${formatAge((Date.now() - from) / 1_000)}`,
   );
-  return { level: 'warning', message, fix: 'check the service that they wait for' };
+  return {
+    level: ms < DEFERRING.warningMs ? 'ok' : 'warning',
+    message,
+    fix: 'check the service that they wait for',
+  };
 }
