@@ -212,7 +212,7 @@ export function renewed(own: JobRecord, report: RunReport): Next {
   const isLate = own.state === 'running' && startedAt - (own.startedAt ?? Infinity) > LATE_START_MS;
   const timed = isLate ? { ...own, startedAt } : own;
   const record = runningSteps === undefined ? timed : { ...timed, runningSteps };
-  if (record.state === 'cancelled') return { ...record, claimMs, log };
+  if (record.state === 'cancelled') return { ...record, claimMs, progress, log };
   if (record.state !== 'running') return undefined;
   return record.progress === progress && record.log === log ? record : { ...record, progress, log };
 }

@@ -128,6 +128,20 @@ describe('a tracked delivery', () => {
     expect(await job.status()).toMatchObject({ state: 'cancelled', result: undefined });
   });
 
+  it.each(['before', 'after'])('keeps the progress that it reported just %s a cancellation', async (when) => {
+    const { fixture, push, next } = await open();
+    const job = await push();
+    fixture.handler = async (delivery) => {
+      await sleep(300);
+      await delivery.progress(17);
+      await delivery.progress(18);
+      await Promise.all([once(delivery.signal, 'abort'), job.cancel()]);
+      if (when === 'after') await delivery.progress(19);
+    };
+    await next();
+    expect(await job.status()).toMatchObject({ state: 'cancelled', progress: when === 'after' ? 19 : 18 });
+  });
+
   it('shows the error while it waits for a retry, and spends no attempt on a deferral', async () => {
     const { fixture, push, next } = await open();
     const job = await push({ maxAttempts: 2 });
