@@ -29,7 +29,9 @@ const localUnlessPassword: CanActivate = {
     KinetisQueueModule.forRoot({
       connections: {
         default: sql({
-          track: true,
+          // The dashboard can search the arguments of finished jobs. Sensitive ones are kept too, so a real application
+          // also sets `encryption`.
+          track: { args: true },
           monitoring: true,
           // However many workers run, they send at most 10 emails a second, and build each month's report once at a time.
           limits: {

@@ -13,6 +13,7 @@ export function pageHead(title: string): string {
   textarea { width: 100%; }
   input, textarea, button { font: inherit; padding: 0.35rem 0.8rem; }
   section { margin: 1.5rem 0; padding: 0.25rem 1.25rem; border: 1px solid #8886; border-radius: 8px; }
+  #error { color: light-dark(#b91c1c, #fca5a5); }
   progress { flex: 1; height: 1.5rem; }
 </style>
 <h1>${title}</h1>`;

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Handle, Job, JobDelivery, Sensitive } from '@kinetis/nestjs-queue';
 
 /** Pretends to call a tenant's server. The order number decides how long that takes, and how it ends. */
-@Job({ queue: 'webhooks', maxAttempts: 3, backoff: 2, track: { args: true } })
+@Job({ queue: 'webhooks', maxAttempts: 3, backoff: 2 })
 export class DeliverWebhook {
   constructor(
     readonly order: number,
@@ -21,7 +21,7 @@ export class DeliverWebhook {
 }
 
 /** Pretends to work on a file, and reports its progress. */
-@Job({ queue: 'videos', track: { args: true } })
+@Job({ queue: 'videos' })
 export class ProcessVideo {
   constructor(
     readonly file: string,

@@ -1,4 +1,5 @@
 import { pageHead } from '../page-head.js';
+import { ERROR_LINE, SEND_FUNCTION } from '../page-requests.js';
 
 const LINES = Array.from({ length: 50 }, (_, index) =>
   index === 2 ? 'Guest without an address' : `Guest ${index + 1},guest${index + 1}@example.com`,
@@ -12,22 +13,25 @@ export const IMPORTS_PAGE = `${pageHead('Import registrations')}
   <textarea id="lines" name="lines" rows="6" required>${LINES.join('\n')}</textarea>
   <button>Import</button>
 </form>
+${ERROR_LINE}
 <section hidden>
   <p id="state" role="status"></p>
   <p class="row"><progress value="0" aria-label="Progress"></progress><button id="cancel">Cancel</button></p>
   <ul></ul>
 </section>
-<p><a href="/queues/queue/imports">See the jobs in the dashboard</a></p>
+<p><a href="/dashboard?page=queue&amp;queue=imports&amp;state=all">See the jobs in the dashboard</a></p>
 <script type="module">
   const find = (selector) => document.querySelector(selector);
   const titles = { running: 'Running', succeeded: 'Done', failed: 'Ended with errors', cancelled: 'Cancelled' };
   const batchUrl = () => '/imports/' + encodeURIComponent(location.hash.slice(1));
   let timer;
 
-  function show(text, { state, total = 1, succeeded = 0, failed = 0, errors = [] } = {}) {
+  ${SEND_FUNCTION}
+
+  function show(text, { state, total = 1, imported = 0, failed = 0, errors = [] } = {}) {
     find('section').hidden = false;
     find('#state').textContent = text;
-    find('progress').value = (succeeded + failed) / total;
+    find('progress').value = (imported + failed) / total;
     find('#cancel').disabled = state !== 'running';
     find('ul').replaceChildren(...errors.map((textContent) => Object.assign(document.createElement('li'), { textContent })));
   }
@@ -38,20 +42,18 @@ export const IMPORTS_PAGE = `${pageHead('Import registrations')}
     const status = await fetch(url).then((response) => response.json()).catch(() => ({}));
     if (url !== batchUrl()) return;
     if (status.statusCode === 404) return show(status.message);
-    const { state, succeeded, total } = status;
-    show(state ? titles[state] + ': imported ' + succeeded + ' of ' + total : 'Reconnecting', status);
+    const { state, imported, total } = status;
+    show(state ? titles[state] + ': imported ' + imported + ' of ' + total : 'Reconnecting', status);
     clearTimeout(timer);
     if (!status.finishedAt) timer = setTimeout(watch, 300);
   }
 
   find('form').onsubmit = async (event) => {
     event.preventDefault();
-    const response = await fetch('/imports', { method: 'POST', body: new URLSearchParams(new FormData(event.target)) });
-    const { batch, message } = await response.json();
-    if (response.ok) location.hash = batch;
-    else show(message);
+    const reply = await send('POST', '/imports', new URLSearchParams(new FormData(event.target)));
+    if (reply) location.hash = reply.batch;
   };
-  find('#cancel').onclick = () => fetch(batchUrl(), { method: 'DELETE' });
+  find('#cancel').onclick = () => send('DELETE', batchUrl());
   window.onhashchange = watch;
   watch();
 </script>

@@ -12,6 +12,7 @@ import {
 } from '@nestjs/common';
 import { type BatchStatus, Queue } from '@kinetis/nestjs-queue';
 import { ImportLine, SendImportSummary } from './import.jobs.js';
+import { ImportedRows } from './imported-rows.js';
 import { IMPORTS_PAGE } from './imports-page.js';
 
 const BATCH_NAME = 'import-registrations';
@@ -19,7 +20,10 @@ const MAX_LINES = 1_000;
 
 @Controller('imports')
 export class ImportsController {
-  constructor(private readonly queue: Queue) {}
+  constructor(
+    private readonly queue: Queue,
+    private readonly rows: ImportedRows,
+  ) {}
 
   @Get()
   @Header('Content-Type', 'text/html; charset=utf-8')
@@ -43,10 +47,14 @@ export class ImportsController {
 
   /** The page polls this. A status is one small read, however large the batch is. */
   @Get(':id')
-  async show(@Param('id') id: string): Promise<BatchStatus & { errors: string[] }> {
+  async show(@Param('id') id: string): Promise<BatchStatus & { imported: number; errors: string[] }> {
     const status = await this.#status(id);
     const failed = status.failed === 0 ? [] : (await this.queue.batch(id).failed({ limit: 10 })).members;
-    return { ...status, errors: failed.map(({ error }) => error.message) };
+    return {
+      ...status,
+      imported: await this.rows.count(id),
+      errors: failed.map(({ error }) => error.message),
+    };
   }
 
   @Delete(':id')

@@ -5,6 +5,7 @@ import { FailJobException, JobDelivery, JobHandler, Queue } from '@kinetis/nestj
 import { Mailer } from '../registrations/mailer.js';
 import { Registration } from '../registrations/registration.entity.js';
 import { ImportLine, SendImportSummary } from './import.jobs.js';
+import { ImportedRows } from './imported-rows.js';
 
 /** `@JobHandler()` registers each job, so the module needs no `provideJobs()`. */
 @Injectable()
@@ -13,6 +14,7 @@ export class ImportsProcessor {
     private readonly orm: MikroORM,
     private readonly queue: Queue,
     private readonly mailer: Mailer,
+    private readonly rows: ImportedRows,
   ) {}
 
   @JobHandler(ImportLine)
@@ -22,8 +24,9 @@ export class ImportsProcessor {
     const [name = '', email = ''] = text.split(',').map((cell) => cell.trim());
     if (name === '' || !email.includes('@'))
       throw new FailJobException(`Line ${line} needs a name, a comma and an email address.`);
+    const importId = this.queue.batch(delivery).id;
     await this.orm.em.transactional(async (transaction) => {
-      await transaction.insert(Registration, { name, email, registeredAt: new Date() });
+      await transaction.insert(Registration, { name, email, registeredAt: new Date(), importId });
       // The row and the job's success commit together, so a crash cannot import a line twice.
       await delivery.complete({ transaction });
     });
@@ -31,8 +34,9 @@ export class ImportsProcessor {
 
   @JobHandler(SendImportSummary)
   async sendSummary(_job: SendImportSummary, delivery: JobDelivery): Promise<void> {
-    const status = await this.queue.batch(delivery).status();
-    const text = `Imported ${status?.succeeded} of ${status?.total} lines.`;
+    const batch = this.queue.batch(delivery);
+    const status = await batch.status();
+    const text = `Imported ${await this.rows.count(batch.id)} of ${status?.total} lines.`;
     await this.mailer.send({ to: 'admin@example.com', subject: 'Your import has ended', text }, delivery);
   }
 }

@@ -13,4 +13,8 @@ export class Registration {
 
   @Property({ type: 'datetime' })
   registeredAt!: Date;
+
+  /** The batch that has imported it, if one has. */
+  @Property({ type: 'string', nullable: true })
+  importId?: string;
 }

@@ -1,4 +1,5 @@
 import { pageHead } from '../page-head.js';
+import { ERROR_LINE, SEND_FUNCTION } from '../page-requests.js';
 
 /** Starts a report and shows its progress. The job's id is in the URL, so a reload continues to watch it. */
 export const REPORTS_PAGE = `${pageHead('Monthly report')}
@@ -8,11 +9,12 @@ export const REPORTS_PAGE = `${pageHead('Monthly report')}
   <input id="month" name="month" type="month" required>
   <button>Build report</button>
 </form>
+${ERROR_LINE}
 <section hidden>
   <p id="state" role="status"></p>
   <p class="row"><progress max="100" value="0" aria-label="Progress"></progress><button id="cancel">Cancel</button></p>
 </section>
-<p><a href="/queues/queue/reports">See the jobs in the dashboard</a></p>
+<p><a href="/dashboard?page=queue&amp;queue=reports&amp;state=all">See the jobs in the dashboard</a></p>
 <script type="module">
   const find = (selector) => document.querySelector(selector);
   const descriptions = {
@@ -24,6 +26,8 @@ export const REPORTS_PAGE = `${pageHead('Monthly report')}
   };
   const jobUrl = () => '/reports/' + encodeURIComponent(location.hash.slice(1));
   let events;
+
+  ${SEND_FUNCTION}
 
   function show(text, percent, canCancel) {
     find('section').hidden = false;
@@ -52,12 +56,10 @@ export const REPORTS_PAGE = `${pageHead('Monthly report')}
   find('#month').value = new Date().toISOString().slice(0, 7);
   find('form').onsubmit = async (event) => {
     event.preventDefault();
-    const response = await fetch('/reports', { method: 'POST', body: new URLSearchParams(new FormData(event.target)) });
-    const { job, message } = await response.json();
-    if (response.ok) location.hash = job;
-    else show(message, 0, false);
+    const reply = await send('POST', '/reports', new URLSearchParams(new FormData(event.target)));
+    if (reply) location.hash = reply.job;
   };
-  find('#cancel').onclick = () => fetch(jobUrl(), { method: 'DELETE' });
+  find('#cancel').onclick = () => send('DELETE', jobUrl());
   window.onhashchange = watch;
   watch();
 </script>
