@@ -93,6 +93,24 @@ const INCIDENTS = [
   ['a job has killed its worker at once', 'stalled', crash(0.1, 60)],
   ['no worker runs', 'no-worker', ({ push }) => push('0').then((ids) => pass(60).then(() => ids))],
   [
+    'the workers watch only other queues',
+    'no-worker',
+    async ({ push, work }) => {
+      const ids = await push('0');
+      await work(62, { queues: ['other'] });
+      return ids;
+    },
+  ],
+  [
+    'a job pushes itself twice',
+    'workers-busy',
+    async ({ push, work }) => {
+      const ids = await push('5');
+      await work(200, { plain: (label) => act(label).then(async () => ids.push(...(await push(label, 2)))) });
+      return ids;
+    },
+  ],
+  [
     'no worker pushes a debounced job',
     'no-worker',
     async ({ queue, here }) => {
