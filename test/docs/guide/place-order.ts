@@ -2,7 +2,6 @@ import type { EntityManager } from '@mikro-orm/core';
 import type { Queue } from '@kinetis/nestjs-queue';
 import { BookOrder } from './order.jobs.js';
 
-// #region push
 export function placeOrder(em: EntityManager, queue: Queue, order: number): Promise<string> {
   return em.transactional(async (transaction) => {
     await transaction
@@ -11,4 +10,3 @@ export function placeOrder(em: EntityManager, queue: Queue, order: number): Prom
     return queue.push(new BookOrder(order), { transaction });
   });
 }
-// #endregion
