@@ -11,7 +11,7 @@ const INTRODUCTION = `# API reference
 <!-- npm run docs generates this page from the doc comments in lib/. -->
 
 This page lists the classes, functions and constants of each import path. Your editor shows their signatures and their full
-comments, and also the exported types. In a clone of the repository, \`npm run docs:api\` builds all of that as HTML pages.`;
+comments, and also the exported types. The exceptions are in the [error reference](errors.md). In a clone of the repository, \`npm run docs:api\` builds all of that as HTML pages.`;
 
 const KINDS = [
   [ts.SymbolFlags.Class, 'class'],
@@ -44,13 +44,23 @@ function firstSentence(comment: string): string {
   return /^(?:`[^`]*`|[^`])*?\.(?= |$)/.exec(text)?.[0] ?? text.replace(/:$/, '.');
 }
 
+/** These names are BullMQ's own, or have their own page, so a description here would only repeat another. */
+function isDescribedElsewhere(path: string, { name, kind }: Export): boolean {
+  return name.endsWith('Exception') || (path.endsWith('/bullmq') && kind === 'constant' && name !== 'Job');
+}
+
 /** The text of docs/reference/api.md, from the values that each import path exports. */
 export function apiPage(paths: ReadonlyMap<string, readonly Export[]>): string {
   const sections = [...paths].map(([path, exports]) => {
-    const lines = exports
+    const values = exports
       .filter(({ kind }) => kind !== 'type')
-      .toSorted((a, b) => a.name.localeCompare(b.name, 'en'))
-      .map(({ name, kind, comment }) => `- \`${name}\` (${kind}): ${firstSentence(comment)}`);
+      .toSorted((a, b) => a.name.localeCompare(b.name, 'en'));
+    const { described = [], named = [] } = Object.groupBy(values, (value) =>
+      isDescribedElsewhere(path, value) ? 'named' : 'described',
+    );
+    const lines = described.map(({ name, comment }) => `- \`${name}\`: ${firstSentence(comment)}`);
+    if (named.length > 0)
+      lines.push(`\nIt also exports ${named.map(({ name }) => `\`${name}\``).join(', ')}.`);
     return `## \`${path}\`\n\n${lines.join('\n')}`;
   });
   return [INTRODUCTION, ...sections].join('\n\n');
