@@ -10,7 +10,7 @@ import {
 } from '../contract/index.js';
 import { describeBudgetWait } from '../features/budgets/index.js';
 import { Limits, overriddenLimits, overrideAge, pauseAge } from '../features/limits/index.js';
-import { errorText } from '../queue/index.js';
+import { errorText, readEach } from '../queue/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
 import { formatCount, formatTable, type Terminal } from './terminal.js';
@@ -41,23 +41,21 @@ export async function openLimits(
     });
 }
 
-async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): Promise<LimitedCounts[]> {
-  const result: LimitedCounts[] = [];
-  for (const row of rows) {
+function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): Promise<LimitedCounts[]> {
+  return readEach(connection, rows, async (row) => {
     const status = await connection.feature(Limits).report(row.queue, LARGEST_GROUPS);
     // A limit holds nothing back while no job is ready.
     const heldBy = row.ready > 0 || status.heldBy === 'paused' ? status.heldBy : null;
     const isPlain = status.limits === null && status.groups === 0 && !status.pausedGroups?.length;
     const mayHaveInterventions = row.paused || !isPlain;
-    result.push({
+    return {
       ...row,
       ...(!isPlain && { limitStatus: { ...status, heldBy } }),
       ...(mayHaveInterventions && {
         interventions: await connection.feature(Limits).interventions(row.queue),
       }),
-    });
-  }
-  return result;
+    };
+  });
 }
 
 /** Returns a paragraph for each queue with limits or groups, to follow the table of counts. */

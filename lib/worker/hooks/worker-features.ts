@@ -42,7 +42,7 @@ export function workerFeatures(
     failedJobHook(connection, listeners, log),
     runTimers(connection, log),
     showQueues(connection, worker),
-    pausedQueues(backend, options.queues, log),
+    pausedQueues(connection, options.queues, log),
     starvedQueues(connection, worker, slots, (queue) => unstarted().some(({ job }) => job.queue === queue)),
   ];
 }
