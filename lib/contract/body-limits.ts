@@ -13,6 +13,37 @@ export const MAX_STORED_BODY_LENGTH = MAX_BODY_BYTES + 64 * 1_024;
  */
 export const MAX_BODY_LEVELS = 1_000;
 
+/** A text with more opening brackets could be nested so deeply that parsing it takes hundreds of megabytes. */
+const MAX_UNSCANNED_BRACKETS = 500_000;
+
+/**
+ * Parses JSON, or returns undefined if it is nested more than `max` levels deep. Walking the result is several times
+ * faster than scanning the text, so only a text that is dangerous to parse is scanned first.
+ */
+export function parseUpToDepth(text: string, max: number): unknown {
+  if (hasMoreBrackets(text, MAX_UNSCANNED_BRACKETS))
+    return nestsDeeperThan(text, max) ? undefined : JSON.parse(text);
+  try {
+    const value: unknown = JSON.parse(text);
+    // Each level takes two characters.
+    return text.length > 2 * max && hasMoreLevels(value, max) ? undefined : value;
+  } catch (error) {
+    if (nestsDeeperThan(text, max)) return undefined;
+    throw error;
+  }
+}
+
+function hasMoreLevels(value: unknown, max: number): boolean {
+  if (typeof value !== 'object' || value === null) return false;
+  if (max === 0) return true;
+  if (Array.isArray(value)) return value.some((element) => hasMoreLevels(element, max - 1));
+  for (const key in value) {
+    const field: unknown = value[key as keyof object];
+    if (typeof field === 'object' && Object.hasOwn(value, key) && hasMoreLevels(field, max - 1)) return true;
+  }
+  return false;
+}
+
 const BACKSLASH = 0x5c;
 
 /** Whether a JSON text is nested more than `max` levels deep. The text is scanned, not parsed. */
@@ -41,6 +72,7 @@ export function nestsDeeperThan(text: string, max: number): boolean {
 
 /** Whether the text has more than `max` opening brackets, including those inside strings. */
 function hasMoreBrackets(text: string, max: number): boolean {
+  if (text.length <= max) return false;
   let left = max;
   for (const bracket of ['[', '{']) {
     for (let at = text.indexOf(bracket); at !== -1; at = text.indexOf(bracket, at + 1)) {

@@ -1,9 +1,10 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import {
   MalformedJobSettledException,
   MAX_BODY_BYTES,
   MAX_BODY_LEVELS,
   nestsDeeperThan,
+  parseUpToDepth,
   newHeader,
 } from '../../../lib/contract/index.js';
 import { UnserializableJobException } from '../../../lib/index.js';
@@ -64,10 +65,7 @@ describe.each(testedStores)('what somebody else stored on $name', ({ name, open 
     await session.connection.settler.ack(next);
   }
 
-  test.each(hostile)(
-    'is settled as malformed without being parsed, and the next job comes: %s',
-    expectMalformed,
-  );
+  test.each(hostile)('is settled as malformed, and the next job comes: %s', expectMalformed);
 
   // Release on a server: a slow machine does not send this much within the timeouts of the backends.
   const tags = /^(memory|sqlite)$/.test(name) ? [] : ['release'];
@@ -103,5 +101,19 @@ describe('the depth of a text', { tags: ['no-server'] }, () => {
       expect(nestsDeeperThan(text, levels - 1)).toBe(true);
       expect(nestsDeeperThan(text, levels)).toBe(false);
     }
+  });
+
+  test.each([0, 600_000])('decides whether it is parsed, also after %s shallow arrays', (arrays) => {
+    const withLevels = (levels: number) =>
+      `{"a":[${'[],'.repeat(arrays)}"[["],"b":[0,${nested(levels - 2)}]}`;
+    expect(typeof parseUpToDepth(withLevels(MAX_BODY_LEVELS), MAX_BODY_LEVELS)).toBe('object');
+    expect(typeof parseUpToDepth(withLevels(MAX_BODY_LEVELS + 1), MAX_BODY_LEVELS)).toBe('undefined');
+  });
+
+  test('keeps a million levels from the parser', ({ onTestFinished }) => {
+    const parse = vi.spyOn(JSON, 'parse');
+    onTestFinished(() => parse.mockRestore());
+    expect(typeof parseUpToDepth(nested(1_000_000), MAX_BODY_LEVELS)).toBe('undefined');
+    expect(parse.mock.calls.length).toBe(0);
   });
 });
