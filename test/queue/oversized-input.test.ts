@@ -106,7 +106,14 @@ describe('large input within the limits', () => {
   });
 
   it('is never counted as larger than its JSON, and keeps its shared parts', () => {
-    const part = { n: [0, -1, 999, 1e21, 0.5], is: [true, false, null], '': '', a: [], o: {}, no: undefined };
+    const part = {
+      n: [0, -1, 999, 1e21, 0.5, -12.34, 0.1 + 0.2, 1e-7],
+      is: [true, false, null],
+      '': '',
+      a: [],
+      o: {},
+      no: undefined,
+    };
     const value = [
       times(2_000, part),
       doubled(8, part),

@@ -172,9 +172,13 @@ function textToWire(text: string, what: string, budget: SizeBudget, format: Wire
   throw new InvalidValue(`${what} with a lone surrogate`, 'Call toWellFormed() on it.');
 }
 
+/** It may lack a sign and the last decimal. */
 function lengthOfNumber(value: number): number {
-  if (!Number.isSafeInteger(value)) return String(value).length;
-  let length = 1;
+  const isInteger = Number.isSafeInteger(value);
+  // Formatting is slow, and most fractions are amounts with one or two decimals.
+  const isAmount = Math.abs(value) < 1e13 && Math.round(value * 100) / 100 === value;
+  if (!isInteger && !isAmount) return String(value).length;
+  let length = isInteger ? 1 : '0.1'.length;
   for (let power = 10; power <= Math.abs(value); power *= 10) length += 1;
   return length;
 }
@@ -199,9 +203,20 @@ export function copyWireValue(value: unknown, level = 0): WireValue {
   if (typeof value !== 'object') throw new InvalidValue(kindOf(value));
   const inner = nextLevel(level);
   if (Array.isArray(value)) return value.map((element) => copyWireValue(element, inner));
-  const copy: Record<string, WireValue> = {};
-  for (const key of Object.keys(value)) putOwn(copy, key, copyWireValue(Reflect.get(value, key), inner));
-  return copy;
+  // A spread copies rows of one shape several times faster than adding their properties does.
+  const copy: Record<string, unknown> = { ...value };
+  for (const key in copy) {
+    const field = copy[key];
+    if (isStoredAsItIs(field) || !Object.hasOwn(copy, key)) continue;
+    // The property is an own one, so this is safe for `__proto__` too.
+    copy[key] = copyWireValue(field, inner);
+  }
+  return copy as WireObject;
+}
+
+function isStoredAsItIs(value: unknown): boolean {
+  if (typeof value === 'number') return value !== 0 && Number.isFinite(value);
+  return value === null || typeof value === 'string' || typeof value === 'boolean';
 }
 
 function finiteNumber(value: number): number {
