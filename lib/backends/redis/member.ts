@@ -1,5 +1,4 @@
 import { isAscii } from 'node:buffer';
-import { randomBytes } from 'node:crypto';
 import {
   areUniform,
   delayMsOf,
@@ -8,6 +7,7 @@ import {
   type NewJob,
   type RawHeader,
 } from '../../contract/index.js';
+import { randomText } from '../../internal/random.js';
 import { utf8Text } from '../../internal/utf8.js';
 import type { Argument } from './connection.js';
 
@@ -26,6 +26,9 @@ const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 
 /** A larger body is stored in the hash `bodies`, because the member is copied at every change of state. */
 const LARGEST_INLINE_BYTES = 2_048;
+
+/** The list of the features that a job requires is shorter than this. */
+const REQUIRES_LENGTH = 256;
 
 /** Plain jobs per argument. Their bodies are small, so it stays below the lowest size limit that a server can have. */
 const JOBS_PER_ARGUMENT = 250;
@@ -94,9 +97,9 @@ export function rankOf({ header }: Pick<NewJob, 'header'>): number {
   return Number.isInteger(header.rank) && Math.abs(header.rank) <= 1_000 ? header.rank : 0;
 }
 
-/** Counts the bytes only if it must. A character is at most three bytes. */
+/** Counts the bytes only if it must. A character is one to three bytes. */
 export function isLargerThan(bytes: number, text: string): boolean {
-  return text.length * 3 > bytes && Buffer.byteLength(text) > bytes;
+  return text.length > bytes || (text.length * 3 > bytes && Buffer.byteLength(text) > bytes);
 }
 
 /** This may also be true for an untracked job with the word in its data, which only gives that job a locator. */
@@ -108,9 +111,12 @@ function mentionsTracking(body: string): boolean {
  * Returns the field of a large body in `bodies`, or '' for a small body. The id would not do: a chain's job that was
  * stored twice has it twice, and the first to end would delete the body.
  */
-export function refOf(body: string): string {
+export function refOf(body: string, version = FEATURES_VERSION): string {
   if (!isLargerThan(LARGEST_INLINE_BYTES, body)) return '';
-  return (mentionsTracking(body) ? 't' : '') + randomBytes(12).toString('hex');
+  // A push puts `requires` last, so the body of a tracked job is not searched as a whole.
+  const isTracked =
+    version >= FEATURES_VERSION && (mentionsTracking(body.slice(-REQUIRES_LENGTH)) || mentionsTracking(body));
+  return (isTracked ? 't' : '') + randomText(12, 'hex');
 }
 
 /** Whether the job is tracked, and has no delay, priority, unique key, group or large body. */
@@ -123,7 +129,7 @@ export function isOnlyTracked({ delaySeconds, header, group, body }: NewJob): bo
 /** Returns the 8 arguments that scripts/parts/store-job.lua reads for a new job. */
 export function argumentsOf(job: NewJob): Argument[] {
   const { id, header, body, delaySeconds, runAt } = job;
-  const ref = refOf(body);
+  const ref = refOf(body, header.v);
   const head = `${headOf(header)}|${id}`;
   const delayMs = delayMsOf(delaySeconds);
   const delay = runAt === undefined ? delayMs : `${delayMs} ${runAt} ${Date.now()}`;
