@@ -199,6 +199,28 @@ export function nextPage(
   );
 }
 
+/** Cuts the current page out of a list that has been read whole. `target` is the page that the links lead to. */
+export function slicePage<Item>(
+  { params }: Visit,
+  all: readonly Item[],
+  size: number,
+  noun: string,
+  target: Params,
+): { readonly items: Item[]; readonly links: Content } {
+  const last = Math.ceil(all.length / size);
+  // The list may have shrunk since the link was made.
+  const number = Math.max(1, Math.min(Math.trunc(Number(params['part'])) || 1, last));
+  const start = (number - 1) * size;
+  const items = all.slice(start, start + size);
+  const linkTo = (other: number, label: string): Content =>
+    other >= 1 && other <= last && link({ ...target, part: String(other) }, label);
+  const range = `${formatCount(start + 1)} to ${formatCount(start + items.length)} of ${formatCount(all.length)} ${noun}`;
+  const links =
+    last > 1 &&
+    markup`<p class="note actions" data-key="pages"><span>${range}</span>${linkTo(number - 1, '← Previous page')}${linkTo(number + 1, 'Next page →')}</p>`;
+  return { items, links };
+}
+
 export function hidden(params: Params): Content {
   return entriesOf(params).map(
     ([name, value]) => markup`<input type="hidden" name="${name}" value="${value}">`,

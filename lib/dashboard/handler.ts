@@ -10,8 +10,9 @@ import type { DashboardSettings } from './options.js';
 import { batchesPage, batchPage } from './pages/batches.js';
 import { failuresPage } from './pages/failures.js';
 import { jobPage } from './pages/job.js';
-import { overviewPage } from './pages/overview.js';
+import { findingsPage, overviewPage } from './pages/overview.js';
 import { queuePage } from './pages/queue.js';
+import { queuesPage } from './pages/queues.js';
 import { schedulesPage } from './pages/schedules.js';
 import { searchPage } from './pages/search.js';
 import { owingPage } from './pages/steps.js';
@@ -52,6 +53,8 @@ export class Dashboard {
   readonly #login: Login | undefined;
   readonly #pages = new Map<string, (visit: Visit) => Page | Promise<Page>>([
     ['overview', overviewPage],
+    ['findings', findingsPage],
+    ['queues', queuesPage],
     ['queue', queuePage],
     ['search', searchPage],
     ['failures', failuresPage],

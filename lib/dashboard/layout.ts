@@ -13,6 +13,13 @@ const SECTIONS = {
   workers: 'Workers',
 };
 
+const SECTION_OF: Readonly<Record<string, keyof typeof SECTIONS>> = {
+  batch: 'batches',
+  job: 'search',
+  queues: 'overview',
+  findings: 'overview',
+};
+
 const version = createHash('sha256')
   .update([...ASSETS.values()].join())
   .digest('hex')
@@ -25,7 +32,7 @@ export function layout(
   { title, lead, actions, body }: Page,
   message?: string,
 ): Html {
-  const current = { batch: 'batches', job: 'search' }[String(params['page'])] ?? params['page'] ?? 'overview';
+  const current = SECTION_OF[String(params['page'])] ?? params['page'] ?? 'overview';
   const links = Object.entries(SECTIONS).map(
     ([page, label]) =>
       markup`<a href="${href({ page })}" aria-current="${String(page === current)}">${label}</a>`,

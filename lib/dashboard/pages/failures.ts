@@ -20,6 +20,8 @@ import type { Site } from '../site.js';
 import type { Page, Visit } from '../visit.js';
 
 const MAX_ROWS = 50;
+/** A change has its queues in its URL, and proxies commonly reject a URL of more than 8 KB. */
+const MAX_BULK_QUEUES = 50;
 
 const keyOf = ({ queue, signature }: RetryGroup): string => queue + signature;
 
@@ -72,12 +74,17 @@ function unlisted(count: number): Content {
 
 /** Retries or deletes what the filter of the current page selects. */
 export function bulkButtons(visit: Visit, site: Site, queues: readonly string[]): Content {
-  const target = { ...visit.filterParams, queue: queues.join(',') };
+  const target = { ...visit.filterParams, queue: queues.slice(0, MAX_BULK_QUEUES).join(',') };
+  const isCut = queues.length > MAX_BULK_QUEUES;
+  const scope = isCut ? ` in ${MAX_BULK_QUEUES} queues` : '';
   const buttons = [
-    button(visit, site, 'retry-failures', target, { label: 'Retry all that match' }),
-    button(visit, site, 'delete-failures', target, { label: 'Delete all that match' }),
+    button(visit, site, 'retry-failures', target, { label: `Retry all that match${scope}` }),
+    button(visit, site, 'delete-failures', target, { label: `Delete all that match${scope}` }),
   ];
-  return markup`<div class="note actions" data-key="bulk">${buttons}</div>`;
+  const rest =
+    isCut &&
+    `${formatCount(queues.length)} queues have such jobs. Those with the most frequent errors come first.`;
+  return markup`<div class="note actions" data-key="bulk">${buttons}${rest}</div>`;
 }
 
 async function errors(visit: Visit, site: Site): Promise<ResolvedContent> {

@@ -25,7 +25,7 @@ import { type Content, markup, type ResolvedContent } from '../html.js';
 import type { Page, Visit } from '../visit.js';
 import { breakdownCard } from './breakdown.js';
 import { bulkButtons } from './failures.js';
-import { countTiles } from './overview.js';
+import { countTiles } from './queues.js';
 import { jobList, stateOf, stateTabs } from './search.js';
 
 const LARGEST_GROUPS = 10;
