@@ -2,6 +2,7 @@
 const INTERVAL_MS = 2_000;
 const TIMEOUT_MS = 20_000;
 const READING_MS_PER_CHARACTER = 60;
+const NARROW = '(max-width: 960px)';
 const SCROLL_KEY = 'kinetis-queue:scroll';
 const LOCAL_TIME_KEY = 'kinetis-queue:local-time';
 
@@ -71,8 +72,13 @@ function show(state) {
   toggle.dataset.state = state;
 }
 
-const isHeld = () =>
-  isPaused || document.hidden || !getSelection().isCollapsed || main.querySelector(':checked');
+/** An update would move the rows or the text that the user is selecting. */
+const isSelecting = () => !getSelection().isCollapsed || main.querySelector(':checked') !== null;
+const isHeld = () => isPaused || document.hidden || isSelecting();
+
+function showHold() {
+  if (['Live', 'Paused'].includes(toggle.dataset.state)) show(isHeld() ? 'Paused' : 'Live');
+}
 
 async function update() {
   if (main.dataset.live !== 'true') return 'Refresh';
@@ -108,8 +114,12 @@ async function keepUpdating() {
 toggle.hidden = false;
 toggle.addEventListener('click', () => {
   if (['Refresh', 'Disconnected'].includes(toggle.dataset.state)) return location.reload();
-  isPaused = !isPaused;
-  show(isPaused ? 'Paused' : 'Live');
+  isPaused = toggle.dataset.state === 'Live';
+  if (!isPaused) {
+    for (const box of main.querySelectorAll(':checked')) box.checked = false;
+    getSelection().removeAllRanges();
+  }
+  showHold();
 });
 show(main.dataset.live === 'true' ? 'Live' : 'Refresh');
 setTimeout(() => void keepUpdating(), confirmation ? 2 * INTERVAL_MS : INTERVAL_MS);
@@ -140,6 +150,9 @@ main.addEventListener('change', ({ target }) => {
   if (target.matches('[data-selects-all]'))
     for (const box of target.form.elements) box.checked = target.checked;
   showSelection(target.form);
+  // A click with Shift, or a double click, also selects the text around the box.
+  getSelection().removeAllRanges();
+  showHold();
 });
 
 // The second click of a double click may hit the next page, where Resume has taken the place of Pause.
@@ -166,5 +179,12 @@ for (const [type, selector] of [
     type,
     ({ target }) => target.closest(selector) && sessionStorage.setItem(SCROLL_KEY, scrollY),
   );
-if (sessionStorage.getItem(SCROLL_KEY) !== null) scrollTo(0, Number(sessionStorage.getItem(SCROLL_KEY)));
+const keptScroll = sessionStorage.getItem(SCROLL_KEY);
 sessionStorage.removeItem(SCROLL_KEY);
+
+// On a phone, the fields of the filter would push its result below the screen.
+const filter = main.querySelector('[data-key=filter][open]:not(:has(.problem))');
+if (filter && matchMedia(NARROW).matches) {
+  filter.open = false;
+  if (filter.getBoundingClientRect().bottom > innerHeight * 0.6) filter.scrollIntoView();
+} else if (keptScroll !== null && !main.querySelector('.problem')) scrollTo(0, Number(keptScroll));
