@@ -34,6 +34,18 @@ export class Pay {
   }
 }
 
+/** Returns a job class without arguments. */
+export function jobNamed(name: string, run: (delivery: JobDelivery) => unknown, options = {}) {
+  @Job({ name, queue: 'pay', ...options })
+  class Named {
+    @Handle()
+    handle(delivery: JobDelivery) {
+      return run(delivery);
+    }
+  }
+  return Named;
+}
+
 type Params = Record<string, string>;
 
 /** Returns what the form of an action on a page sends, without the fields that a user fills in. */
@@ -57,7 +69,7 @@ export function linkIn({ text }: { text: string }, part: string): string {
 /** Starts an application with a global prefix and the dashboard. */
 export async function startDashboard(
   options: Parameters<typeof QueueDashboardModule.register>[0] = { allowAnonymous: true },
-  { platform = 'express', connections = {} as Record<string, BackendFactory> } = {},
+  { platform = 'express', connections = {} as Record<string, BackendFactory>, jobs = [] as any[] } = {},
 ) {
   @Module({
     imports: [
@@ -66,7 +78,7 @@ export async function startDashboard(
       }),
       QueueDashboardModule.register(options),
     ],
-    providers: provideJobs(Pay),
+    providers: provideJobs(Pay, ...jobs),
   })
   class AppModule {}
   const logged: unknown[] = [];
