@@ -79,16 +79,16 @@ test('a job does not name the node of a forbidden queue for which it waits', asy
   expect([text.includes('blocked'), text.includes('bonus')]).toEqual([true, false]);
 });
 
-test('the overview adds up the visible queues, also one with only older failures, and lists the busy ones first', async () => {
-  const { get, queue } = await startDashboard(WITHOUT_PAYROLL);
+test('the overview adds up the visible queues, also one with only older failures, and lists those with a warning before the busy ones', async () => {
+  const { get, open, queue } = await startDashboard(WITHOUT_PAYROLL);
   for (const name of ['archive', ...Array(101).fill('mail')])
     await failJob(queue.connection.backend, newJob({ queue: name }));
   for (const name of ['zip', 'zip', 'pay', 'payroll']) await queue.push(new Pay('a'), { queue: name });
-  const { text } = await get({});
+  const text = await open({});
   expect([...text.matchAll(/<tr data-key="(\w+)"/g)].map(([, name]) => name)).toEqual([
+    'mail',
     'zip',
     'pay',
-    'mail',
     'archive',
   ]);
   expect(text).toMatch(/page=search&#38;state=ready">3<.*page=search&#38;state=failed">102</s);

@@ -131,7 +131,8 @@ function byUrgency(
 ): QueueRow[] {
   const ranked = rows.map((row) => {
     const { queue, ready, reserved, delayed, failed, parked = 0, paused } = row;
-    const signs = [Boolean(failed), paused, levels.has(queue), levels.get(queue) === 'problem'];
+    // Failed jobs may be months old, so they make a queue urgent only through a finding.
+    const signs = [paused, levels.has(queue), levels.get(queue) === 'problem'];
     // Recent attempts count too, or a fast queue would change its place whenever it is empty for a moment.
     const work = (history.get(queue)?.points.slice(-5) ?? []).reduce(
       (sum, point) => sum + point.succeeded + point.failed + point.retried,
