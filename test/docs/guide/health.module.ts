@@ -35,13 +35,11 @@ export class HealthController {
     return this.health.check([() => this.queues.backlogCheck('orders', limits)]);
   }
 
-  // #region server
   @Get('queue-server')
   @UseGuards(MonitorGuard)
   server() {
     return this.health.check([() => this.queues.serverCheck('queue-server')]);
   }
-  // #endregion
 }
 
 @Module({

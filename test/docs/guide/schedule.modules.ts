@@ -23,7 +23,6 @@ class ReportsModule {}
 
 const connections = { default: memory() };
 
-// #region modules
 // worker.ts calls runWorker(WorkerModule). ReportsModule has jobs and @Cron methods.
 @Module({ imports: [KinetisQueueModule.forRoot({ connections }), ReportsModule] })
 export class WorkerModule {}
@@ -31,4 +30,3 @@ export class WorkerModule {}
 // main.ts calls NestFactory.create(AppModule).
 @Module({ imports: [WorkerModule, ScheduleModule.forRoot()] })
 export class AppModule {}
-// #endregion
