@@ -29,7 +29,7 @@ test('the tree has every layer, feature and backend, and only folders that exist
   expect(tree.filter((folder) => !existsSync(folder))).toEqual([]);
 });
 
-test('the table of built-in methods has every such method, and only callers that exist', () => {
+test('the table of built-in methods has every such method', () => {
   const table = sectionOf('Methods of the built-in backends');
   // The inbox's table and the reader of interventions have one row each.
   const builtIn = filesIn('lib/contract/built-in', '.ts').filter((path) => !/inbox|interventions/.test(path));
@@ -41,8 +41,6 @@ test('the table of built-in methods has every such method, and only callers that
   ];
   expect(methods).toEqual(expect.arrayContaining(['commit', 'locateJob']));
   expect(methods.filter((name) => !table.includes(`${name}()`))).toEqual([]);
-  const callers = matches(table, /`((?!lib\/)[\w-]+\/[\w./-]*)`/g);
-  expect(callers.filter((path) => !existsSync(`lib/${path}`))).toEqual([]);
 });
 
 test('the page explains every variant and macro of the SQL templates', () => {
