@@ -41,7 +41,7 @@ import {
 } from './batch-record.js';
 import type { BatchRecords, MemberReport } from './batch-records.js';
 import { Batches } from './batches.js';
-import { labelPages, type MemberLabel } from './member-labels.js';
+import { addedLabels, labelPages, type MemberLabel } from './member-labels.js';
 import { chunkOf, type Dependent, FAILURE_RULES, MEMBER, MemberStates, type Tally } from './member-states.js';
 
 /** One call of the backend stays below the limits of `pushMany()`. A character has at most three bytes. */
@@ -231,8 +231,9 @@ export async function addMembers(
       encode(pushes, { id, index: first + place }, spans, place, false),
     );
     const encoded = members.map((pushes, at) => ({ key: first + at, pushes, job: jobs[at] as NewJob }));
-    const labelling = [...labelPages(first, labelsOf(members))].map(([key, page]) =>
-      batches.records.parts(id, 'labels', batch).update(key, (stored) => [...(stored ?? []), ...page]),
+    const labels = batches.records.parts(id, 'labels', batch);
+    const labelling = [...addedLabels(first, labelsOf(members))].map(([key, page]) =>
+      labels.client.write(labels.creationOf(key, page)),
     );
     // A member runs without its label.
     const [outcomes] = await Promise.all([push(connection, encoded, spans), Promise.allSettled(labelling)]);

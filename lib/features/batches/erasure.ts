@@ -199,7 +199,9 @@ export async function removeIfErased(batches: Batches, id: string): Promise<void
 async function hasOtherJobs({ records, tracker }: Batches, id: string, batch: BatchRecord): Promise<boolean> {
   if (countsOf(batch).pending > 0 || (await hasPartWithData(records, id))) return true;
   for (let first = 0; first < batch.numbered; first += LABELS_AT_ONCE) {
-    const labels = [...(await readLabels(records, id, [first])).values()];
+    const length = Math.min(LABELS_AT_ONCE, batch.numbered - first);
+    const indexes = Array.from({ length }, (_, place) => first + place);
+    const labels = [...(await readLabels(records, id, indexes)).values()];
     const statuses = await Promise.all(
       labels.map(async (job) => statusOf(job.id, await tracker.records.find(job.id))),
     );

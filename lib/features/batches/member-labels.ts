@@ -32,19 +32,42 @@ export function labelPages(first: number, labels: readonly MemberLabel[]): Map<s
   return pages;
 }
 
-/** Returns the stored labels of the given members and of their neighbours, by number. */
+/**
+ * Like `labelPages()`, for the members of one `add()`. They get records of their own, named after their first members, so that
+ * the call transfers no earlier labels. Version 0.6.0 appended them to the pages.
+ */
+export function addedLabels(first: number, labels: readonly MemberLabel[]): Map<string, LabelPage> {
+  const pages = labelPages(first, labels).values();
+  return new Map(pages.map((page) => [addedKeyOf(page[0]?.first ?? first), page]));
+}
+
+/** Returns the stored labels of the given members and of some neighbours, by number. */
 export async function readLabels(
   records: BatchRecords,
   batchId: string,
   indexes: readonly number[],
 ): Promise<Map<number, MemberLabel>> {
-  const pages = await Promise.all(
-    [...new Set(indexes.map(pageOf))].map((key) => records.readPart(batchId, 'labels', key)),
-  );
   const labels = new Map<number, MemberLabel>();
-  for (const { first, ids, names, ...shared } of pages.flatMap((page) => page ?? []))
-    for (const [place, id] of ids.entries()) labels.set(first + place, { id, name: names[place], ...shared });
+  const parts = records.parts(batchId, 'labels');
+  const read = async (key: string): Promise<void> => {
+    for (const { first, ids, names, ...shared } of (await parts.read(key)).value ?? [])
+      for (const [place, id] of ids.entries())
+        labels.set(first + place, { id, name: names[place], ...shared });
+  };
+  const readPage = async ([page, wanted]: [number, number[]]): Promise<void> => {
+    await read(String(page));
+    // The call that added a member may have begun at any earlier number of its page.
+    const last = Math.max(...wanted.filter((index) => !labels.has(index)));
+    const starts: number[] = [];
+    for (let index = page * PAGE_SIZE; index <= last; index += 1) if (!labels.has(index)) starts.push(index);
+    await Promise.all(starts.map(addedKeyOf).map(read));
+  };
+  await Promise.all([...Map.groupBy(indexes, pageOf)].map(readPage));
   return labels;
+}
+
+function addedKeyOf(first: number): string {
+  return `from-${first}`;
 }
 
 function pageOf(index: number): number {

@@ -3,6 +3,7 @@ import { Batches, findNode } from '../../../lib/features/batches/index.js';
 import { open } from '../../support/batch-fixture.js';
 import { FeatureFixture, memoryServers, wrap } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
+import { countBytes } from '../../support/state-bytes.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 const job = (label = 'job') => new LabelledJob(label);
@@ -96,6 +97,34 @@ it(
     ]);
   },
 );
+
+it('names the members that were added later, on any page', { tags: ['no-server'] }, async () => {
+  const { queue, admin } = await open();
+  const batch = await queue.batch([job()], { open: true });
+  const added = [];
+  for (const length of [1, 496, 4, 1]) added.push(...(await batch.add(Array.from({ length }, () => job()))));
+  const ids = [];
+  let cursor: string | undefined;
+  do {
+    const page = await admin.batches.nodes(batch.id, { limit: 167, cursor });
+    ids.push(...page.nodes.map(({ id }) => id));
+    cursor = page.cursor ?? undefined;
+  } while (cursor !== undefined);
+  expect(ids.slice(1)).toEqual(added);
+});
+
+it('transfers no more for a late add() than for an early one', { tags: ['no-server'] }, async () => {
+  const { queue } = await open();
+  const batch = await queue.batch([job()], { open: true });
+  const counter = countBytes(queue.connection);
+  const costs = [];
+  for (let n = 0; n < 50; n += 1) {
+    const before = counter.bytes;
+    await batch.add([job()]);
+    costs.push(counter.bytes - before);
+  }
+  expect(costs[49]).toBeLessThan(1.1 * costs[1]);
+});
 
 describeOnEachSite(
   'a job that its flow has not pushed',
