@@ -68,9 +68,10 @@ async function admitWithSteps(
   // A woken job has pages, so they must be read in one snapshot with its status. See `isStillCurrent()`.
   const canReadEarly =
     job.body.steps?.wake === undefined || steps.tracker.records.client.commits.backend !== null;
+  const cached = steps.journals.take(job.id);
   const [view, earlyJournal] = await Promise.all([
     runOfMessage(steps, delivery),
-    canReadEarly && job.attempts === 1 ? steps.parking.readJournal(job.id) : undefined,
+    canReadEarly && job.attempts === 1 ? steps.parking.readJournal(job.id, 0, cached) : undefined,
   ]);
   if (view === null) {
     await passKeyOn(steps, job);
@@ -81,7 +82,7 @@ async function admitWithSteps(
   if (hasEnded && isStaleDelivery(delivery))
     return { action: 'requeue', error: new Error('Its lease has ended.'), delaySeconds: 0 };
   if (job.body.steps === undefined && options !== undefined) return convert(steps, delivery, options, view);
-  STEPS_DELIVERY.set(delivery, { view, earlyJournal });
+  STEPS_DELIVERY.set(delivery, { view, earlyJournal, isCached: cached !== undefined });
   return undefined;
 }
 

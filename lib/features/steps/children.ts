@@ -6,7 +6,9 @@ import {
   type JobBody,
   inKnownQueue,
   keepsFailedJobs,
+  type NewJob,
   type QueueBackend,
+  type StateWrite,
   type StoreOutcome,
 } from '../../contract/index.js';
 import { type CheckedPush, encodePush, type PushRequest } from '../../queue/index.js';
@@ -51,6 +53,7 @@ import {
 import type { Journal } from './journal.js';
 import { mapChildren } from './off-heap.js';
 import type { LastDelivery, Parking } from './parking.js';
+import type { RunView } from './run-record.js';
 
 type Parent = NonNullable<JobBody['parent']>;
 
@@ -58,7 +61,19 @@ interface Resumption {
   /** A child that has ended at another time has already been resumed. */
   readonly endedAt: number;
   /** The push of the child before it, which keeps them in order. */
-  readonly turn: Promise<void>;
+  readonly turn: Promise<unknown>;
+}
+
+/** What a commit needs to start a child. */
+export interface NewChild {
+  readonly job: NewJob;
+  readonly status: StateWrite;
+}
+
+interface KeptOutcome {
+  /** It is null if nobody can need it. */
+  readonly outcome: ChildOutcome | null;
+  readonly hasWokenParent?: true;
 }
 
 type RetryChoice = 'keep' | 'resume' | 'replace';
@@ -99,23 +114,36 @@ export class Children {
     );
   }
 
-  /**
-   * Starts a child, or resumes one. It is safe to repeat. A child that the backend rejects for good
-   * ends as failed.
-   */
-  async push(push: CheckedPush, parent: Parent, resumption?: Resumption): Promise<void> {
-    const tracker = this.#tracker;
-    const spans = tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
+  /** Encodes a child, and calls `send` within the span of its push. */
+  async withJob(
+    push: CheckedPush,
+    parent: Parent,
+    send: (template: JobTemplate) => Promise<readonly StoreOutcome[]>,
+  ): Promise<void> {
+    const spans = this.#tracker.connection.telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const { header, body } = encodePush(push, spans.shared);
       const template = encodeTemplate(push.queue, { ...(JSON.parse(body) as JobBody), parent }, header);
-      const outcomes = await (resumption ? this.#resume(template, resumption) : this.#start(template));
-      assertWritten(outcomes.filter(staysPending));
-      spans.end(undefined, outcomes);
+      spans.end(undefined, await send(template));
     } catch (error) {
       spans.end(error, null);
       throw error;
     }
+  }
+
+  /** Returns undefined if the backend has no commits. */
+  newChild(template: JobTemplate): NewChild | undefined {
+    const { records } = this.#tracker;
+    if (records.client.commits.backend === null) return undefined;
+    const job = newJobOf(template);
+    return { job, status: records.creationOf(job.id, this.#tracker.recordOf(job)) };
+  }
+
+  /** Starts a child whose step is stored, or resumes one. It is safe to repeat. A child that the backend rejects for good ends as failed. */
+  async push(template: JobTemplate, resumption?: Resumption): Promise<readonly StoreOutcome[]> {
+    const outcomes = await (resumption ? this.#resume(template, resumption) : this.#start(template));
+    assertWritten(outcomes.filter(staysPending));
+    return outcomes;
   }
 
   /** Returns null until the child has ended, with its handler and its undos. */
@@ -154,12 +182,23 @@ export class Children {
     return ON_RETRY[stage];
   }
 
-  /** Copies the outcome from the child's status. Returns null if nobody can need it. */
-  async keepOutcome(id: string, parent: Parent, known?: JobRecord | null): Promise<ChildOutcome | null> {
+  /** Copies the outcome from the child's status. With `parentRun`, the same commit may wake the parent. */
+  async keepOutcome(
+    id: string,
+    parent: Parent,
+    known?: JobRecord | null,
+    parentRun?: Promise<RunView>,
+  ): Promise<KeptOutcome> {
     const status = known ?? (await this.#tracker.records.read(id)).value;
-    if (status === null || !isFinished(status.state)) return null;
+    if (status === null || !isFinished(status.state)) return { outcome: null };
     const mayParentRun = () => this.#parking.mayRun(parent.id);
-    const [first, firstAnswer] = await Promise.all([this.outcomes.read(id), mayParentRun()]);
+    const [first, firstAnswer, run] = await Promise.all([this.outcomes.read(id), mayParentRun(), parentRun]);
+    // The failed jobs that a child leaves must be adopted before its parent goes on.
+    if (run && first.record === null && status.state === 'succeeded' && status.leftovers === undefined) {
+      const outcome = recorded(null, status, parent.deadlineAt) as ChildOutcome;
+      if (await this.#parking.wakeWith(parent.id, id, run, this.outcomes.creationOf(id, outcome)))
+        return { outcome, hasWokenParent: true };
+    }
     const { view } = await this.outcomes.decide(
       id,
       (seen) => (seen === first ? firstAnswer : mayParentRun()),
@@ -171,7 +210,7 @@ export class Children {
     const adopt = (failed: string) =>
       this.outcomes.update(failed, (stored) => adopted(stored, ancestor, deadlineAt));
     await Promise.all(leftovers?.failed.map(adopt) ?? []);
-    return view.value;
+    return { outcome: view.value };
   }
 
   /** Returns the jobs and their descendants that have not succeeded, youngest first. An active one has no journal here, and answers for its own. */

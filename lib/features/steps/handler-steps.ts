@@ -37,7 +37,13 @@ import {
   STORED_BACKOFF,
   type WaitForOptions,
 } from '../../jobs/index.js';
-import { definitionOfPushed, encodePush, parsePushOptions, storedResult } from '../../queue/index.js';
+import {
+  type CheckedPush,
+  definitionOfPushed,
+  encodePush,
+  parsePushOptions,
+  storedResult,
+} from '../../queue/index.js';
 import { isInStep, makeAttempts, type Work } from './attempts.js';
 import { failedByChild } from './child-errors.js';
 import { decryptStep, PURPOSES } from './encrypted-steps.js';
@@ -108,7 +114,7 @@ export class HandlerSteps extends JobSteps {
   /** While the job is undoing, the steps whose undos the replay has yet to reach. */
   readonly #missing: Set<string> | null;
   readonly #undos = new Map<string, Work>();
-  #lastPush = Promise.resolve();
+  #lastPush: Promise<unknown> = Promise.resolve();
   #hasStarted = false;
 
   constructor(session: Session) {
@@ -211,21 +217,7 @@ export class HandlerSteps extends JobSteps {
         const push = children.check({ job, definition: definitionOfPushed(job, call), options, call });
         // A job that is not serializable must fail here, because an error of the push counts as an outage.
         this.#warnOfSecrets(push.definition, encodePush(push, null).body);
-        // The id is stored first, so that a crash neither pushes a second child nor hides this one from a cancellation.
-        step ??= await session.store({
-          name,
-          type: 'job',
-          state: 'waiting',
-          startedAt: session.now,
-          child: push.id,
-        });
-        const child = { ...push, id: step.child as string };
-        const parent = { id: session.delivery.job.id, deadlineAt: session.deadlineAt };
-        await session.keepCopy();
-        const resumption =
-          stored?.resumes === undefined ? undefined : { endedAt: stored.resumes, turn: this.#lastPush };
-        await (this.#lastPush = session.request(() => children.push(child, parent, resumption)));
-        step = await session.store({ ...step, isPushed: true });
+        step = await this.#pushChild(name, push, stored);
       }
       const id = step.child as string;
       return this.#waitOn(step, () => {
@@ -240,6 +232,26 @@ export class HandlerSteps extends JobSteps {
         return { ...succeeded({ result, exactResult }), shown: undefined, ...hidden, finishedAt, leftovers };
       });
     });
+  }
+
+  /**
+   * The child's id is stored with the child or before it, so that a crash neither pushes a second child nor hides this one from
+   * a cancellation.
+   */
+  async #pushChild(name: string, push: CheckedPush, stored: StoredStep | undefined): Promise<StoredStep> {
+    const session = this.#session;
+    const { children } = session.parts.steps;
+    const parent = { id: session.delivery.job.id, deadlineAt: session.deadlineAt };
+    let step = stored ?? { name, type: 'job', state: 'waiting', startedAt: session.now, child: push.id };
+    await children.withJob({ ...push, id: step.child as string }, parent, async (template) => {
+      if (stored === undefined) step = await session.store(step, children.newChild(template));
+      if (step.isPushed) return [{ status: 'applied' }];
+      await session.keepCopy();
+      const resumption =
+        step.resumes === undefined ? undefined : { endedAt: step.resumes, turn: this.#lastPush };
+      return (this.#lastPush = session.request(() => children.push(template, resumption)));
+    });
+    return step.isPushed ? step : session.store({ ...step, isPushed: true });
   }
 
   /** A wrong call fails the job past every `catch`, because each replay would repeat it. */

@@ -14,7 +14,7 @@ interface Stop {
   readonly journal: Journal;
 }
 
-/** Deletes the job's steps unless they are still needed, and then wakes its parent. */
+/** Deletes the job's steps unless they are still needed, and wakes its parent. */
 export async function endJob(
   steps: StepsParts,
   job: QueuedJob,
@@ -23,22 +23,23 @@ export async function endJob(
 ): Promise<void> {
   const { children, parking } = steps;
   const { id, parent } = job.body;
-  const [outcome, parentRun] = await Promise.all([
-    parent && children.keepOutcome(id, parent, last.status),
-    // A parent that parks after this read sees the success itself. Any other end may show only after the writes below.
-    parent && state === 'succeeded' ? parking.records.read(parent.id) : undefined,
+  // A parent that parks after this read sees the success itself. Any other end may show only after the writes below.
+  const reading = parent && state === 'succeeded' ? parking.records.read(parent.id) : undefined;
+  const [kept, parentRun] = await Promise.all([
+    parent && children.keepOutcome(id, parent, last.status, reading),
+    reading,
   ]);
   if (job.body.steps !== undefined) {
     const journal = last.journal ?? (await parking.readJournal(id));
     const isKept = state !== 'succeeded' && (await stop(steps, { job, state, journal }, last));
     if (!isKept)
       await Promise.all([
-        children.forget(journal.relatives, outcome?.leftovers?.failed, last),
+        children.forget(journal.relatives, kept?.outcome?.leftovers?.failed, last),
         journal.delete(last.ack),
         parking.end(job.body, last),
       ]);
   }
-  if (parent) await parking.childEnded(parent.id, id, parentRun);
+  if (parent && !kept?.hasWokenParent) await parking.childEnded(parent.id, id, parentRun);
 }
 
 /** Returns whether the journal stays: for a retry of the job or of its parent, or for an owed undo. */

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { StateOutcome, StateWrite } from '../../contract/index.js';
+import type { Commit, StateCheck, StateOutcome, StateWrite } from '../../contract/index.js';
 import { randomText } from '../../internal/random.js';
 import {
   ABSENT,
@@ -55,6 +55,17 @@ export interface Extent {
   readonly version: string;
 }
 
+/** The pages of a journal as lines of JSON, outside the heap. */
+export interface JournalCopy {
+  readonly lines: Uint8Array;
+  readonly version: string;
+}
+
+/** Work that is committed with a page if the store can do that. The page then has these entries, which say that it is done. */
+export interface PageCommit extends Pick<Commit, 'writes' | 'checks' | 'store'> {
+  readonly entries: readonly JournalEntry[];
+}
+
 /** The records of a job outlast its deadline, for its undos and for an operator's retry. */
 export function expiryAfter(deadlineAt: number): { readonly at: number } {
   return { at: deadlineAt + UNFINISHED_SECONDS * 1_000 };
@@ -103,6 +114,10 @@ export class Journal {
   #hasGap = false;
   /** How many pages this worker has added to others without a commit. */
   #separateWrites = 0;
+  /** The size of all pages. */
+  #totalBytes = 0;
+  /** This worker has changed a stored page, so that it may differ from the one here. */
+  #isRewritten = false;
   readonly #writer = randomText(9, 'base64url');
   readonly #records: Records<Page>;
   readonly #id: string;
@@ -112,9 +127,22 @@ export class Journal {
     this.#id = id;
   }
 
-  /** It ends at the first missing page, unless the journal is known to have had `knownLength` pages. */
-  static async read(records: Records<Page>, id: string, knownLength = 0): Promise<Journal> {
+  /**
+   * It ends at the first missing page, unless the journal is known to have had `knownLength` pages. With a `copy`, only the
+   * later pages are read, and the caller must check that the copy is still true.
+   */
+  static async read(
+    records: Records<Page>,
+    id: string,
+    knownLength = 0,
+    copy?: JournalCopy,
+  ): Promise<Journal> {
     const journal = new Journal(records, id);
+    if (copy !== undefined) {
+      journal.#version = copy.version;
+      for (const text of new TextDecoder().decode(copy.lines).split('\n'))
+        journal.#add(JSON.parse(text) as Page, text);
+    }
     for (let length = FIRST_READ; ;) {
       let largest = 0;
       const reads = Array.from({ length }, (_, index) =>
@@ -138,6 +166,14 @@ export class Journal {
       }
       length = Math.min(length * 4, LONGEST_READ, Math.ceil(BYTES_PER_READ / largest));
     }
+  }
+
+  /** Returns undefined if the pages are larger than `maxBytes`, or if reading them again could give another result. */
+  copy(maxBytes: number): JournalCopy | undefined {
+    const isRegular = !this.#isRewritten && this.#versions.size === 0 && !this.#pages.includes(BLANK);
+    if (!isRegular || this.#totalBytes > maxBytes) return undefined;
+    const text = this.#pages.map((page) => JSON.stringify(page)).join('\n');
+    return { lines: new TextEncoder().encode(text), version: this.#version };
   }
 
   /** Whether `read()` has skipped pages that are missing. The next write fills their places. */
@@ -240,20 +276,34 @@ export class Journal {
   }
 
   /** Creates the next page. Returns the store's time, or null if another worker has created it. It is safe to repeat. */
-  async append(entries: readonly JournalEntry[], deadlineAt: number): Promise<number | null> {
+  async append(
+    entries: readonly JournalEntry[],
+    deadlineAt: number,
+    commit?: PageCommit,
+  ): Promise<number | null> {
     // A stray page would expire before the others, and leave a gap.
     for (const [index, version] of this.#strays)
       await this.#writeAll([this.#writeOf(index, { ...BLANK, deadlineAt }, version)]);
     this.#strays.clear();
-    const page = { writer: this.#writer, origin: this.#origin, deadlineAt, entries };
-    const write = this.#writeOf(this.#pages.length, page, null);
-    const text = write.put?.value ?? '';
-    const outcome = await this.#createPage(write);
+    const page = { writer: this.#writer, origin: this.#origin, deadlineAt };
+    const writeOf = (own: Page['entries']) =>
+      this.#writeOf(this.#pages.length, { ...page, entries: own }, null);
+    const alone = writeOf(entries);
+    const together = commit && writeOf(commit.entries);
+    const committedAt = together && (await this.#commitPage(together, commit));
+    if (committedAt !== undefined) return this.#addOwn(together?.put?.value as string, committedAt);
+    const outcome = await this.#createPage(alone);
     if ('error' in outcome) throw outcome.error;
-    if (outcome.status === 'conflict' && outcome.current?.value !== text) return null;
+    const text = outcome.status === 'conflict' ? outcome.current?.value : alone.put?.value;
+    // Either write may have been applied without a reply.
+    const isOwn = text !== undefined && (text === alone.put?.value || text === together?.put?.value);
+    return isOwn ? this.#addOwn(text, outcome.now) : null;
+  }
+
+  #addOwn(text: string, now: number): number {
     // The first run must see exactly what a replay will read.
     this.#add(JSON.parse(text) as Page, text);
-    return outcome.now;
+    return now;
   }
 
   /** Whether a reader would miss the latest page. A failover can lose the earlier ones, and a reader stops at the first gap. */
@@ -271,6 +321,7 @@ export class Journal {
    * its claim, because the pages are also missing once another worker has ended the job. It is safe to repeat.
    */
   async restore(deadlineAt: number): Promise<boolean> {
+    this.#isRewritten = true;
     const restorations = this.#pages.map(async (page, index) => {
       const { record, value } = await this.#records.read(`${this.#id}:${index}`);
       if (record !== null) return page === BLANK || value?.writer === page.writer;
@@ -283,6 +334,7 @@ export class Journal {
 
   /** Makes all pages outlast a new deadline. */
   async keepThrough(deadlineAt: number): Promise<void> {
+    this.#isRewritten = true;
     await this.#writeAll(
       this.#pages.map((page, index) => this.#writeOf(index, { ...page, deadlineAt }, this.#versionOf(index))),
     );
@@ -326,13 +378,34 @@ export class Journal {
     };
   }
 
+  /** Stands for the last page in a commit. An empty journal has none. */
+  get #lastPage(): StateCheck | undefined {
+    const last = this.#pages.length - 1;
+    if (last < 0) return undefined;
+    return { kind: this.#records.kind, name: `${this.#id}:${last}`, ifVersion: this.#versionOf(last) };
+  }
+
+  /** Returns the store's time, or undefined unless the commit is known to be applied. */
+  async #commitPage(
+    write: StateWrite,
+    { writes, checks = [], store }: PageCommit,
+  ): Promise<number | undefined> {
+    const previous = this.#lastPage;
+    this.#hasGap = false;
+    const outcome = await this.#records.client.commits.atOnce({
+      writes: [write, ...writes],
+      checks: previous ? [previous, ...checks] : checks,
+      store,
+    });
+    return outcome.status === 'applied' ? outcome.now : undefined;
+  }
+
   /** Writes the next page, and learns from the same request whether the page before it exists. */
   async #createPage(write: StateWrite): Promise<StateOutcome> {
     const { client } = this.#records;
-    const last = this.#pages.length - 1;
+    const previous = this.#lastPage;
     this.#hasGap = false;
-    if (last < 0) return client.write(write);
-    const previous = { kind: write.kind, name: `${this.#id}:${last}`, ifVersion: this.#versionOf(last) };
+    if (previous === undefined) return client.write(write);
     const committed = await client.commits.atOnce({ writes: [write], checks: [previous] });
     if (committed.status === 'applied' || 'error' in committed) return committed;
     this.#separateWrites += 1;
@@ -349,7 +422,9 @@ export class Journal {
   }
 
   #add(page: Page, text = ''): void {
-    this.bytes += Buffer.byteLength(text);
+    const bytes = Buffer.byteLength(text);
+    this.bytes += bytes;
+    this.#totalBytes += bytes;
     this.#pages.push(page);
     this.deadlineAt = page.deadlineAt || this.deadlineAt;
     for (const entry of page.entries) {

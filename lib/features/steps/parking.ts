@@ -6,6 +6,7 @@ import {
   keepsFailedJobs,
   marksOf,
   type QueuedJob,
+  type StateWrite,
   type StoreOutcome,
 } from '../../contract/index.js';
 import { BoundedCache } from '../../internal/bounded-cache.js';
@@ -41,7 +42,7 @@ import {
   type Tracker,
 } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
-import { expiryAfter, Journal, type Page, PAGES } from './journal.js';
+import { expiryAfter, Journal, type JournalCopy, type Page, PAGES } from './journal.js';
 import { mapChildren } from './off-heap.js';
 import {
   canEndInPlace,
@@ -160,8 +161,8 @@ export class Parking {
     return stageOfRun(run) === 'stopped' || run?.job !== undefined;
   }
 
-  readJournal(id: string, knownLength?: number): Promise<Journal> {
-    return Journal.read(this.#pages, id, knownLength);
+  readJournal(id: string, knownLength?: number, copy?: JournalCopy): Promise<Journal> {
+    return Journal.read(this.#pages, id, knownLength, copy);
   }
 
   /** Changes a record, and pushes its job if the change has woken it. If that push fails, the timer repeats it. */
@@ -268,6 +269,19 @@ export class Parking {
   /** Wakes a job if it is parked and waits for this child. `known` must have been read after the child's end. */
   async childEnded(id: string, child: string, known?: RunView): Promise<void> {
     await this.change(id, ({ value, now }) => wokenByChild(value, child, now), known);
+  }
+
+  /** Like `childEnded()`, in one commit with `write`. Returns false unless that is known to be applied. */
+  async wakeWith(id: string, child: string, known: RunView, write: StateWrite): Promise<boolean> {
+    // Siblings often end together, and all but one of their commits would conflict.
+    if (known.value?.waits?.children.length !== 1) return false;
+    const waking = wokenByChild(known.value, child, known.now);
+    if (waking?.job === undefined) return false;
+    const { status } = await this.records.client.commits.atOnce({
+      writes: [this.records.replacementOf(id, known, queued(waking, known.now)), write],
+      store: [newJobOf(this.#messageOf(waking.job, waking.wake))],
+    });
+    return status === 'applied';
   }
 
   /** A worker cancels each of them. Ending one here would wait for the batch's update, which may be the caller. */

@@ -94,6 +94,8 @@ export interface Run {
   readonly cursorMoves?: number | undefined;
   /** The length of the journal when the job last parked. A sharded store can lose one of those pages and keep the later ones. */
   readonly pages?: number;
+  /** Identifies those pages and the delivery that left them. See `journal-cache.ts`. */
+  readonly digest?: string | undefined;
   /** A cancellation needs a delivery, for undos or for children. */
   readonly hasUndos?: boolean;
   /** The journal has yet to learn of an operator's retry. */
@@ -193,7 +195,7 @@ export function copied(view: RunView, job: JobTemplate, deadlineAt: number): Run
 }
 
 /** What a delivery leaves to the next one. Without `waits`, the job gets a new message at once. */
-export interface Handover extends Pick<Run, 'waits' | 'pages' | 'hasUndos' | 'isUndoing'> {
+export interface Handover extends Pick<Run, 'waits' | 'pages' | 'digest' | 'hasUndos' | 'isUndoing'> {
   readonly lingerMs: number | undefined;
   readonly takenSignals: ReadonlySet<string>;
   cutoffsIn(run: Run): Cutoffs;

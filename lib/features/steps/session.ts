@@ -20,6 +20,7 @@ import type { Awaitable, RecordView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
 import { type Claim, claimLeftMs, type Outages } from '../tracking/index.js';
 import type { ChildOutcome } from './child-outcome.js';
+import type { NewChild } from './children.js';
 import { CursorMoves } from './cursor-moves.js';
 import {
   decryptCursors,
@@ -29,7 +30,7 @@ import {
   PURPOSES,
   withPlainShown,
 } from './encrypted-steps.js';
-import type { JournalEntry, Journal } from './journal.js';
+import type { JournalEntry, Journal, PageCommit } from './journal.js';
 import { LARGE_RECORD_LENGTH, mapChildren, moveOffHeap } from './off-heap.js';
 import {
   acceptsLateSignal,
@@ -57,6 +58,14 @@ export interface SessionParts {
   readonly outages: Outages;
 }
 
+/** An entry that waits for its page. */
+interface PendingEntry {
+  readonly entry: JournalEntry;
+  readonly bytes: number;
+  /** The entry begins the step of this child. */
+  readonly child?: NewChild | undefined;
+}
+
 /** What one delivery knows of its job's records, and its writes to them. Each fails with an `Interruption`. */
 export class Session {
   readonly outcomes = new Map<string, ChildOutcome>();
@@ -79,11 +88,11 @@ export class Session {
   #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
   readonly #cursorMoves: CursorMoves;
-  readonly #writes = new Batcher<{ readonly entry: JournalEntry; readonly bytes: number }, void>({
+  readonly #writes = new Batcher<PendingEntry, void>({
     overlap: 'never',
     maxSize: MAX_PAGE_BYTES,
-    sizeOf: ({ bytes }) => bytes,
-    send: (writes) => this.appendAll(writes.map(({ entry }) => entry)).then(() => []),
+    sizeOf: ({ bytes, child }) => bytes + (child?.job.body.length ?? 0),
+    send: (writes) => this.#appendPending(writes).then(() => []),
   });
 
   constructor(
@@ -218,20 +227,38 @@ export class Session {
     ));
   }
 
-  /** Returns the step as a replay will read it. */
-  async store(step: StoredStep): Promise<StoredStep> {
+  /** Returns the step as a replay will read it. It has `isPushed` if the same commit could store its `child`. */
+  async store(step: StoredStep, child?: NewChild): Promise<StoredStep> {
     if (step.isSensitive) this.#hide(step);
-    await this.append(step);
+    await this.append(step, child);
     return this.journal.steps.get(stepKeyOf(step)) as StoredStep;
   }
 
   /** The entry is encrypted once, because a repeated write must have the same text. */
-  async append(plain: JournalEntry): Promise<void> {
+  async append(plain: JournalEntry, child?: NewChild): Promise<void> {
     const entry = { ...encryptEntry(this.keyring, plain), ...this.#quotedBy(errorIn(plain)) };
     const bytes = Buffer.byteLength(JSON.stringify(entry));
     // Parallel steps all start below the limit. Their values would fill the heap while they wait for their writes.
     if (bytes > LARGE_RECORD_LENGTH && isValueWithoutUndo(plain)) this.assertRoom('steps.run()');
-    await this.#writes.add({ entry, bytes });
+    await this.#writes.add({ entry, bytes, child });
+  }
+
+  async #appendPending(pending: readonly PendingEntry[]): Promise<void> {
+    const entries = pending.map(({ entry }) => entry);
+    const children = pending.flatMap(({ child }) => child ?? []);
+    if (children.length === 0) return this.appendAll(entries);
+    await this.assertClaim();
+    await this.keepCopy();
+    const { record, value: status } = this.claim.view;
+    if (record === null || !this.claim.owns(status)) return this.appendAll(entries);
+    return this.appendAll(entries, {
+      entries: pending.map(({ entry, child }) => (child ? { ...entry, isPushed: true } : entry)),
+      store: children.map(({ job }) => job),
+      writes: children.map(({ status: creation }) => creation),
+      // This worker may freeze, and another one end the job and delete its journal. The late commit would then start
+      // children that no journal knows of, so it requires the claim.
+      checks: [{ kind: this.parts.steps.tracker.records.kind, name: record.name, ifVersion: record.version }],
+    });
   }
 
   /** A replay gets a stored error or cursor without reading the result from which a secret in it has come. */
@@ -320,11 +347,11 @@ export class Session {
   }
 
   /** Writes one page. No other write may be under way. */
-  async appendAll(entries: readonly JournalEntry[]): Promise<void> {
+  async appendAll(entries: readonly JournalEntry[], commit?: PageCommit): Promise<void> {
     await this.assertClaim();
     const sentAt = performance.now();
     const [now] = await Promise.all([
-      this.request(() => this.journal.append(entries, this.deadlineAt)),
+      this.request(() => this.journal.append(entries, this.deadlineAt, commit)),
       // A job needs a copy before it pushes a child, and the two writes can share a request.
       entries.some((entry) => 'child' in entry) ? this.keepCopy() : undefined,
     ]);

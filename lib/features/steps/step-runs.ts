@@ -32,6 +32,7 @@ import { keepErrorForParent } from './child-errors.js';
 import { admitChild, outcomeOfChild } from './child-runs.js';
 import { HandlerSteps } from './handler-steps.js';
 import { endJob } from './job-end.js';
+import { hasDigest } from './journal-cache.js';
 import type { Journal } from './journal.js';
 import { waitForKey } from './missing-key.js';
 import { replayAfterStop } from './replay-after-stop.js';
@@ -144,7 +145,7 @@ async function open(
   }
   if (state.view === undefined) return undefined;
 
-  const session = await startSession(parts, delivery, claim, state.view, state.earlyJournal);
+  const session = await startSession(parts, delivery, claim, state.view, state);
   if (session === null) return park(OUTDATED);
   await closeGaps(session);
   await replaceForgottenJournal(session);
@@ -175,11 +176,11 @@ async function startSession(
   delivery: HeldDelivery,
   claim: Claim,
   admitted: RunView,
-  earlyJournal: Journal | undefined,
+  { earlyJournal, isCached = false }: StepsDelivery,
 ): Promise<Session | null> {
   const { steps, outages } = parts;
   const isPrompt = delivery.durationMs < SLOW_MS;
-  if (isPrompt && earlyJournal && isStillCurrent(earlyJournal, admitted, delivery, claim))
+  if (isPrompt && earlyJournal && isStillCurrent(earlyJournal, isCached, admitted, delivery, claim))
     return new Session(parts, delivery, claim, earlyJournal, admitted);
   const view = isPrompt ? admitted : await steps.parking.admit(delivery.job);
   if (view === null) return null;
@@ -191,15 +192,18 @@ async function startSession(
 
 /** Only a delivery with a claim writes to the journal. So one that was read before this claim is current, unless another came between. */
 function isStillCurrent(
-  { extent }: Journal,
+  journal: Journal,
+  isCached: boolean,
   admitted: RunView,
   delivery: HeldDelivery,
   claim: Claim,
 ): boolean {
+  const { extent } = journal;
   const { predecessor } = claim;
   // An operator's retry erases the last run from the status, but keeps its failure.
   if (predecessor === undefined)
     return admitted.record === null && extent.length === 0 && !claim.view.value?.failures;
+  if (isCached && !hasDigest(journal, predecessor, admitted.value?.digest)) return false;
   return predecessor === KNOWN_STATUS.get(delivery)?.value?.run && extent.length === admitted.value?.pages;
 }
 
@@ -327,11 +331,19 @@ async function parkJob(
     waits: keepsWaiting ? state.waits : undefined,
     lingerMs,
     pages: journal.extent.length,
+    digest: cacheJournal(session),
     takenSignals: journal.takenSignals,
     cutoffsIn: (run) => session.signalWaits.cutoffsIn(run),
     hasUndos: journal.owed.length + journal.dependents.length > 0,
     isUndoing: mustUndo,
   });
+}
+
+/** A store without commits may be sharded, and lose any page by itself. Only a delivery that reads all pages notices that. */
+function cacheJournal({ parts: { steps }, claim, delivery, journal }: Session): string | undefined {
+  const { value: status } = claim.view;
+  if (steps.tracker.records.client.commits.backend === null || !claim.owns(status)) return undefined;
+  return steps.journals.keep(delivery.job.id, journal, status?.run as string);
 }
 
 /** The job's status has an outcome, which this delivery has either reached or found. */

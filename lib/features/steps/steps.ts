@@ -34,6 +34,7 @@ import { Children } from './children.js';
 import { StepsClearing } from './clearing.js';
 import { PURPOSES } from './encrypted-steps.js';
 import { endJob } from './job-end.js';
+import { JournalCache } from './journal-cache.js';
 import { mapChildren } from './off-heap.js';
 import { Parking } from './parking.js';
 import {
@@ -67,6 +68,7 @@ export class Steps implements Feature, StepHooks {
   readonly children: Children;
   readonly stopped: StoppedJobs;
   readonly clearing: StepsClearing;
+  readonly journals = new JournalCache();
   readonly #batches: Batches;
 
   constructor(tracker: Tracker, batches: Batches) {
@@ -81,6 +83,10 @@ export class Steps implements Feature, StepHooks {
 
   get parkedJobs(): ParkedJobs {
     return this.parking;
+  }
+
+  close(): void {
+    this.journals.clear();
   }
 
   async signal(

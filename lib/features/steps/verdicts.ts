@@ -32,6 +32,8 @@ export interface StepsDelivery {
   view?: RunView;
   /** It was read with `view`, before the claim, which usually saves a request. */
   earlyJournal?: Journal | undefined;
+  /** The first pages of `earlyJournal` come from the memory of this process. */
+  isCached?: boolean;
   claim?: Claim | undefined;
   session?: Session;
   ending?: Ending;

@@ -139,6 +139,30 @@ export const stepMutants: SourceMutants = {
   'steps accept a signal after its timeout': mutant('run-record', 'now < cutoffOf(run, name)', 'true', {
     simulation: 'signal-lost',
   }),
+  'steps trust a cached journal': mutant(
+    'step-runs',
+    'if (isCached &&',
+    'if (false &&',
+    test(
+      'journal-cache',
+      'replays the stored steps if they differ from those that the worker has left, as after a failover',
+    ),
+  ),
+  'steps trust a cached journal after a delivery that did not park': mutant(
+    'journal-cache',
+    '${claimId}',
+    '',
+    test(
+      'journal-cache',
+      'hides a value that another worker has marked as sensitive in a delivery that did not park',
+    ),
+  ),
+  'steps commit a child without their claim': mutant(
+    'session',
+    'checks: [{',
+    'unchecked: [{',
+    test('child-commits', 'starts no child for a worker that was frozen while another one finished the job'),
+  ),
   'steps show the id of a child before its push': mutant('timeline', '!(await hasStatus(childId))', 'false', {
     simulation: 'unknown-id',
   }),

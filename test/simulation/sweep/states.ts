@@ -314,6 +314,11 @@ const FAMILIES: Record<string, State> = {
   },
   /** Its child does not match an erasure, and ends just before that. */
   afterChild: { work: push(withSteps([child(job({}, { ms: 900 })), WAIT])), operations: 'run+erase' },
+  /** Its journal is long enough for a worker to cache it. */
+  longJournal: {
+    work: push(withSteps([UNDOABLE, RUN, RUN, RUN, RUN, RUN, child(job(), 'first'), child(job())])),
+    operations: 'run',
+  },
   childInBackoff: {
     work: push(withSteps([UNDOABLE, child(job(LONG_BACKOFF, THROWS))])),
     is: 'waiting',
