@@ -1,5 +1,5 @@
 // @module-tag release
-// Adds the first example of each feature's guide to an application, and calls its routes.
+// Adds the first example of each feature's guide to an application, and calls its routes or pushes its job.
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Test } from '@nestjs/testing';
@@ -78,12 +78,8 @@ describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, 
   test.for([
     ['batches', 'POST', '/invoice-runs'],
     ['batches', 'GET', '/invoice-runs/1'],
-    ['chunks', 'PUT', '/prices/mug'],
     ['debounce', 'PUT', '/products/7'],
     ['flows', 'POST', '/parcels/7'],
-    ['groups', 'POST', '/sellers/acme/orders/7'],
-    ['steps', 'POST', '/orders/7/fulfill'],
-    ['undoing-steps', 'POST', '/orders/7/checkout'],
     ['waiting', 'POST', '/returns/7/parcel'],
   ])('%s admits only staff to %s %s', async ([guide, method, path]) => {
     const { statusOf } = await openShop(guide);
@@ -106,12 +102,12 @@ describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, 
   });
 
   test.for([
-    ['groups', 'POST', '/sellers/acme/orders/7'],
-    ['chunks', 'PUT', '/prices/mug'],
-    ['steps', 'POST', '/orders/7/fulfill'],
-  ])('%s runs its job', async ([guide, method, path]) => {
-    const { app, queue, request } = await openShop(guide);
-    const id = await request(method, path, { cents: 1999 });
+    { guide: 'groups', job: 'ForwardOrder', args: ['acme', '7'] },
+    { guide: 'chunks', job: 'PublishPrice', args: [{ sku: 'mug', cents: 1999 }] },
+    { guide: 'steps', job: 'FulfillOrder', args: ['7'] },
+  ])('$guide runs its job', async ({ guide, job, args }) => {
+    const { app, example, queue } = await openShop(guide);
+    const id = await queue.push(new example[job](...args));
     await drain(app);
     expect(await queue.job(id).status()).toMatchObject({ state: 'succeeded' });
   });
@@ -151,8 +147,8 @@ describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, 
   });
 
   test('undoing-steps refunds the payment, and then releases the stock', async () => {
-    const { app, queue, request } = await openShop('undoing-steps');
-    const id = await request('POST', '/orders/7/checkout', { country: 'AQ' });
+    const { app, example, queue } = await openShop('undoing-steps');
+    const id = await queue.push(new example.CheckOutOrder('7', 'AQ'));
     await drain(app);
     const { steps } = await queue.job(id).steps();
     expect(steps.filter(({ type }) => type === 'undo')).toMatchObject([
