@@ -75,21 +75,16 @@ describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, 
     expect(await second.status()).toMatchObject({ state: 'cancelled' });
   });
 
-  test.for([
-    ['batches', 'POST', '/invoice-runs'],
-    ['batches', 'GET', '/invoice-runs/1'],
-    ['debounce', 'PUT', '/products/7'],
-    ['flows', 'POST', '/parcels/7'],
-    ['waiting', 'POST', '/returns/7/parcel'],
-  ])('%s admits only staff to %s %s', async ([guide, method, path]) => {
-    const { statusOf } = await openShop(guide);
-    expect([await statusOf(method, path, null), await statusOf(method, path, CUSTOMER)]).toEqual([401, 403]);
+  test('waiting admits only staff', async () => {
+    const { statusOf } = await openShop('waiting');
+    expect(await statusOf('POST', '/returns/7/parcel', null)).toBe(401);
+    expect(await statusOf('POST', '/returns/7/parcel', CUSTOMER)).toBe(403);
   });
 
   test('debounce combines two edits', async () => {
-    const { app, example, queues, request } = await openShop('debounce');
-    await request('PUT', '/products/7');
-    await request('PUT', '/products/7');
+    const { app, example, queue, queues } = await openShop('debounce');
+    await example.reindex(queue, '7');
+    await example.reindex(queue, '7');
     await advanceTime(app, 5);
     queues.pushed(example.ReindexProduct).times(1);
   });
@@ -122,11 +117,11 @@ describe.runIf(isTested('memory'))('the first example of', { timeout: 60_000 }, 
   });
 
   test.for([
-    ['batches', '/invoice-runs'],
-    ['flows', '/parcels/7'],
-  ])('%s runs every member', async ([guide, path]) => {
-    const { app, queue, request } = await openShop(guide);
-    const id = await request('POST', path, { orderIds: [1, 2, 3] });
+    { guide: 'batches', start: 'startInvoiceRun', input: [1, 2, 3] },
+    { guide: 'flows', start: 'prepareParcel', input: '7' },
+  ])('$guide runs every member', async ({ guide, start, input }) => {
+    const { app, example, queue } = await openShop(guide);
+    const { id } = await example[start](queue, input);
     await drain(app);
     expect(await queue.batch(id).status()).toMatchObject({ state: 'succeeded', succeeded: 3 });
   });

@@ -4,7 +4,6 @@ export abstract class Reports {
   abstract exportOrders(tenant: string, month: string): Promise<void>;
 }
 
-// #region group
 @Job({ queue: 'exports', group: (job: ExportOrders) => job.tenant })
 export class ExportOrders {
   constructor(
@@ -17,4 +16,3 @@ export class ExportOrders {
     await reports.exportOrders(this.tenant, this.month);
   }
 }
-// #endregion

@@ -1,7 +1,6 @@
 import { Handle, Job, JobDelivery, Queue } from '@kinetis/nestjs-queue';
 import { TenantDatabase } from './tenant-database.js';
 
-// #region archive
 @Job({ queue: 'invoices' })
 export class ArchiveInvoice {
   constructor(readonly invoiceId: number) {}
@@ -11,7 +10,6 @@ export class ArchiveInvoice {
     await database.knex('invoices').where({ id: this.invoiceId }).update({ archived: true });
   }
 }
-// #endregion
 
 /** Fails once and pushes another job, so the tenant has to survive both. */
 @Job({ queue: 'invoices', maxAttempts: 2 })

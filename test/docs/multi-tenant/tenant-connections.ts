@@ -3,7 +3,6 @@ import { ModuleRef } from '@nestjs/core';
 import { getQueueToken, KinetisQueueModule, Queue } from '@kinetis/nestjs-queue';
 import { sql } from '@kinetis/nestjs-queue/sql';
 
-// #region lookup
 /** Tenants with their own connection. All others share `default`. */
 const DEDICATED = ['acme', 'globex'];
 
@@ -16,7 +15,6 @@ export class TenantQueues {
     return this.moduleRef.get<Queue>(getQueueToken(name), { strict: false });
   }
 }
-// #endregion
 
 /** One SQLite file per tenant. With a database server, use one database per tenant. */
 const fileOf = (tenant: string) =>

@@ -16,7 +16,6 @@ class OrdersService {
   }
 }
 
-// #region test
 test('a paid order gets an invoice', async () => {
   const builder = Test.createTestingModule({ providers: [OrdersService] });
   const queues = recordQueues(builder);
@@ -26,4 +25,3 @@ test('a paid order gets an invoice', async () => {
 
   queues.pushed(SendInvoice, { data: { orderId: 4711 } });
 });
-// #endregion

@@ -24,11 +24,9 @@ export class Publish {
 }
 
 export function publishVideo(queue: Queue, id: number): Promise<Batch> {
-  // #region flow
   return queue.flow({
     video: new Render(id, 'mp4'),
     thumbnail: new Render(id, 'jpg'),
     publish: { job: new Publish(id), after: ['video', 'thumbnail'] },
   });
-  // #endregion
 }

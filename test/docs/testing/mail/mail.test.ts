@@ -28,7 +28,6 @@ test('sends the welcome email', async () => {
 });
 // #endregion
 
-// #region retry
 test('waits a minute after the second attempt, and gives up after the fifth', async () => {
   mailer.send.mockRejectedValue(new Error('Service unavailable'));
   const job = new SendWelcomeEmail('ada@example.com');
@@ -36,7 +35,6 @@ test('waits a minute after the second attempt, and gives up after the fifth', as
   expect(await runJob(app, job, { attempts: 2 })).toMatchObject({ outcome: 'released', delaySeconds: 60 });
   expect(await runJob(app, job, { attempts: 5 })).toMatchObject({ outcome: 'failed', cause: 'exhausted' });
 });
-// #endregion
 
 // #region pushed
 test('a registration pushes one welcome email', async () => {
@@ -49,11 +47,9 @@ test('a registration pushes one welcome email', async () => {
 });
 // #endregion
 
-// #region drain
 test('a registration ends with a mail', async () => {
   await app.get(RegistrationsController).register('ada@example.com');
 
   expect(await drain(app)).toMatchObject([{ outcome: 'acked' }]);
   expect(mailer.send).toHaveBeenCalledTimes(1);
 });
-// #endregion
