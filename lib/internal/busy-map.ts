@@ -14,6 +14,10 @@ export class BusyMap<Key, Value> {
     return [...this.#map.keys()];
   }
 
+  values(): Iterable<Value> {
+    return this.#map.values();
+  }
+
   get(key: Key): Value | undefined {
     return this.#map.get(key);
   }

@@ -132,6 +132,9 @@ export class Records<Value> {
     return this.find(id, last);
   }
 
+  /** Called when `update()` or `end()` has written a record. */
+  protected onWritten?(id: string, view: RecordView<Value>): void;
+
   /** See `StateClient.update()`. The watchers of this process see the result at once. */
   async update(id: string, change: RecordChange<Value>, known?: StateView): Promise<RecordView<Value>> {
     let written: { readonly text: string; readonly value: Value } | undefined;
@@ -162,6 +165,7 @@ export class Records<Value> {
     const isOwn = written !== undefined && written.text === record?.value;
     const view = isOwn ? { now, record, value: written?.value ?? null } : this.viewOf(after);
     if (after !== known) this.#poll?.publish(id, view);
+    if (isOwn) this.onWritten?.(id, view);
     return view;
   }
 
@@ -228,7 +232,11 @@ export class Records<Value> {
       value: write.put && value,
     });
     ((write.put ?? write.ifVersion) === null ? ack.checks : ack.writes).push(write);
-    ack.onApplied.push((now) => this.#poll?.publish(id, viewAt(now)));
+    ack.onApplied.push((now) => {
+      const view = viewAt(now);
+      this.#poll?.publish(id, view);
+      this.onWritten?.(id, view);
+    });
     return viewAt(known.now);
   }
 

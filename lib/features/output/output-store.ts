@@ -127,7 +127,11 @@ export class OutputStore extends Records<Page> {
   /** Resolves when a page exists, or when the signal aborts. Never rejects. */
   async waitForPage(id: string, number: number, signal: AbortSignal): Promise<void> {
     const exists = ({ value }: RecordView<Page>): boolean => value !== null;
-    await this.poll.until(`${id}:${number}`, exists, signal, true).catch(() => undefined);
+    // A page that is still missing then will follow a pause, so its write has `notifies`.
+    const pausedAt = performance.now() + QUICK_POLLS_MS;
+    await this.poll
+      .until(`${id}:${number}`, exists, { signal, announcedSince: () => pausedAt })
+      .catch(() => undefined);
   }
 
   /** A reader learns of a deletion from the status, so that must go first. After a crash in between, the head finishes the work. */

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { InvalidQueueArgumentException, parseArgument, UnknownJobException } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { runningJob } from '../../jobs/index.js';
-import { isOutage, SIGNAL } from '../../state/index.js';
+import { END_IS_ANNOUNCED, isOutage, SIGNAL } from '../../state/index.js';
 import {
   type ClassFilter,
   filtered,
@@ -32,7 +32,7 @@ export async function* readOutput(
   const done = new AbortController();
   const stop = signal ? AbortSignal.any([signal, done.signal]) : done.signal;
   try {
-    const status = filtered(await store.tracker.records.poll.until(id, () => true, stop, true), filter);
+    const status = filtered(await store.tracker.records.poll.until(id, () => true, { signal: stop }), filter);
     known(statusOf(id, status));
     if (!hasOutputKept(status) && !after) return;
     if (after && (await store.page(id, Number(first)))?.origin !== origin) {
@@ -68,7 +68,10 @@ async function* followPages(
 ): AsyncGenerator<Page> {
   const { poll } = store.tracker.records;
   const ended = new AbortController();
-  const ending = poll.until(id, (view) => !isActive(view), stop, true);
+  const ending = poll.until(id, (view) => !isActive(view), {
+    signal: stop,
+    announcedSince: END_IS_ANNOUNCED,
+  });
   void Promise.allSettled([ending]).then(() => ended.abort());
   for (let foundAt = -Infinity; ; await store.ticks.read.next()) {
     // All pages are stored before the outcome, so a read that begins after the end misses none.
@@ -82,7 +85,7 @@ async function* followPages(
       if (hasEnded) return await assertWhole(store, id, next);
     } catch (error) {
       if (!isOutage(error)) throw error;
-      await poll.until(id, () => true, stop, false);
+      await poll.until(id, () => true, { signal: stop, readsNow: false });
     }
     if (performance.now() - foundAt >= QUICK_POLLS_MS) await store.waitForPage(id, next, ended.signal);
   }

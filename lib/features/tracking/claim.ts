@@ -155,7 +155,8 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#isDoubtful = hasChanged || performance.now() - requestedAt > POLL_MS;
     if (this.#isDoubtful) return false;
     this.#taken = value;
-    const { poll } = this.#records;
+    const { poll, announcer } = this.#records;
+    announcer.note(id);
     if (!isLazy || poll.isAwaited(id)) poll.publish(id, this.#view);
     if (!this.#hasEnded) poll.add(id, this);
     return true;
@@ -303,7 +304,8 @@ export class Claim implements RecordWatcher<StatusView> {
 
   #endWithOutcome(ack: AckCommit, succeeded: JobRecord): JobRecord {
     const { id, queue } = this.job;
-    const { kind, poll } = this.#records;
+    const { kind, poll, announcer } = this.#records;
+    announcer.forget(id);
     const { inMs: keptMs } = keptFor(this.#records.historyOf(queue).maxAgeSeconds);
     const outcome = {
       id,

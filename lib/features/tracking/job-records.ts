@@ -4,8 +4,10 @@ import type { Keyring } from '../../encryption/index.js';
 import { LONGEST_STEPS_SECONDS } from '../../jobs/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { isDerived, Records, type StateView, type Storage } from '../../state/index.js';
+import { ChangeAnnouncer, WatchRequest } from './announced-changes.js';
 import type { Message } from './copy-facts.js';
 import {
+  claimLeftMs,
   type FailedDelivery,
   isDeletedError,
   isFinished,
@@ -51,6 +53,9 @@ export class JobRecords extends Records<JobRecord> {
     storage: () => ({ expires: keptFor(UNFINISHED_SECONDS) }),
   });
 
+  readonly watchRequest = new WatchRequest(() => this.client);
+  readonly announcer = new ChangeAnnouncer(() => this.client);
+
   /** Decrypts the arguments and the result in a record. */
   readonly keyring: Keyring;
   readonly #history: FeatureSettings['history'];
@@ -67,6 +72,7 @@ export class JobRecords extends Records<JobRecord> {
       waitable: {
         subject: 'job',
         queueOf: (view) => (stateIn(view) === 'waiting' ? view.value?.queue : undefined),
+        stableMs,
       },
       storage: (record) => this.#storageOf(record),
       // Another connection can only end a job.
@@ -100,7 +106,14 @@ export class JobRecords extends Records<JobRecord> {
   }
 
   protected override findToWatch(id: string, last?: StatusView): Promise<StatusView> {
+    // In the tick of a running job's poll, this needs no request of its own.
+    this.announcer.flush();
     return this.findEarly(id, last);
+  }
+
+  protected override onWritten(id: string, { value }: StatusView): void {
+    if (value === null || isFinished(value.state)) this.announcer.forget(id);
+    else this.announcer.note(id);
   }
 
   /** Gives a waiting lazy job its record, so that its status stays here when its message leaves. */
@@ -238,6 +251,12 @@ export class JobRecords extends Records<JobRecord> {
       },
     };
   }
+}
+
+/** A claim can expire, and so can the deletion of a job's steps. A job in a flow or an outbox has no status to write yet. */
+function stableMs(view: StatusView): number {
+  if (view.record === null || view.value?.isForgetting) return 0;
+  return stateIn(view) === 'waiting' ? Infinity : claimLeftMs(view);
 }
 
 export function keptFor(seconds: number): { readonly inMs: number } {

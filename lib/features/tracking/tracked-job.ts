@@ -97,7 +97,8 @@ export class TrackedJob<Result = unknown> {
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
     this.#assertCommitted('watch()');
-    const statuses = this.#records.poll.changes(this.id, options, (view) => this.#statusIn(view));
+    const { poll, watchRequest } = this.#records;
+    const statuses = poll.changes(this.id, options, (view) => this.#statusIn(view), watchRequest.renew);
     for await (const found of statuses) {
       const status = structuredClone(known(found));
       yield status;

@@ -1,5 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { deferred } from '../../support/eventually.js';
+import { RESTING_PER_POLL } from '../../../lib/state/index.js';
+import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
@@ -39,4 +40,46 @@ describeOnEachSite(
     });
   },
   (backend) => ['postgres', 'redis', 'redis-cluster'].includes(backend),
+);
+
+describeOnEachSite(
+  'the state store',
+  (servers, backend) => {
+    /** Returns a store, and the reports that it gets once it listens. */
+    async function listening() {
+      const [store, stop, reports] = [servers.state.stateStore(), new AbortController(), []];
+      onTestFinished(() => stop.abort());
+      await store.listen((names) => reports.push(names), stop.signal);
+      await waitFor('the listener', () => reports.splice(0).length > 0);
+      return { store, reports };
+    }
+
+    it('reports the start of a job to a process with many callers of watch()', async () => {
+      const [waiter, worker] = [new FeatureFixture(servers, { track: true }), new FeatureFixture(servers)];
+      onTestFinished(() => Promise.all([waiter.stop(), worker.stop()]));
+      const { store, reports } = await listening();
+      const jobs = Array.from({ length: RESTING_PER_POLL + 1 }, () => new LabelledJob('a'));
+      const ids = await waiter.queue.pushMany(jobs, { queue: 'watched' });
+      for (const id of ids) Array.fromAsync(waiter.queue.job(id).watch()).catch(() => undefined);
+      await waitFor('the request', async () => (await store.read('job-watchers', ['all'])).records[0]);
+      const running = deferred();
+      onTestFinished(() => running.resolve());
+      const started = [];
+      worker.handler = ({ id }) => (started.push(id), running.promise);
+      worker.start({ queues: ['watched'], concurrency: 1, prefetch: 0 });
+      await eventually('the report', () => expect(reports).toContainEqual([started[0]]));
+    });
+
+    it.runIf(backend === 'postgres')(
+      'reports a gap if the names do not fit into a notification',
+      async () => {
+        const { store, reports } = await listening();
+        const put = { version: 'a', value: '', notifies: true };
+        const names = Array.from({ length: 50 }, (_, index) => String(index).padEnd(200, '.'));
+        await store.write(names.map((name) => ({ kind: 'many', name, ifVersion: null, put })));
+        await eventually('the report', () => expect(reports).toContain(null));
+      },
+    );
+  },
+  (backend) => ['postgres', 'redis', 'redis-cluster', 'rabbitmq'].includes(backend),
 );

@@ -3,8 +3,10 @@ import { NotificationThrottle } from '../../../internal/notifier.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 
-/** The limit of a notification. The waiters of the names that do not fit rely on their poll. */
+/** The limit of a notification. The names that do not fit are left out. */
 const MAX_BYTES = 7_999;
+/** A name has up to 200 characters, so a listener knows that a notification of this length may lack some. */
+const FULL_BYTES = MAX_BYTES - 200;
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /** Implements `StateStore.listen()` on PostgreSQL. Workers do not listen on this channel, because it names every finished job. */
@@ -26,8 +28,12 @@ export class WriteNotifications {
     this.#isEnabled = notify;
   }
 
+  get isAvailable(): boolean {
+    return this.#isEnabled && this.#client.opened?.listenOn !== undefined;
+  }
+
   notify(names: readonly string[], isBusy: boolean): void {
-    if (names.length === 0 || !this.#isEnabled || this.#client.opened?.listenOn === undefined) return;
+    if (names.length === 0 || !this.isAvailable) return;
     for (const name of names) if (this.#names.length + name.length <= MAX_BYTES) this.#names += `\n${name}`;
     (isBusy ? this.#busyThrottle : this.#throttle).notify(this.#channel);
   }
@@ -35,7 +41,10 @@ export class WriteNotifications {
   async listen(onWritten: (names: readonly string[] | null) => void, signal: AbortSignal): Promise<void> {
     const { listenOn } = await this.#client.database();
     if (listenOn === undefined || !this.#isEnabled || signal.aborted) return;
-    const listener = listenOn(this.#channel, (message) => onWritten(message?.split('\n') ?? null));
+    const listener = listenOn(this.#channel, (message) => {
+      if (message !== null) onWritten(message.split('\n'));
+      if (message === null || message.length >= FULL_BYTES) onWritten(null);
+    });
     this.#listeners.add(listener);
     signal.addEventListener(
       'abort',
