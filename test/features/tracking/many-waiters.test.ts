@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
+import { DeferJobException } from '../../../lib/index.js';
 import { LONGEST_REST_MS, POLL_MS } from '../../../lib/state/index.js';
 import { deferred } from '../../support/eventually.js';
 import { FeatureFixture, intercepted, memoryServers } from '../../support/feature-fixture.js';
@@ -135,7 +136,7 @@ describe('among many callers, watch() yields', () => {
       await progressing.promise;
       await delivery.progress(50);
       await deferring.promise;
-      await delivery.defer(3_600);
+      throw new DeferJobException(3_600);
     };
     const steps = [
       [() => worker.start({ queues: ['own'] }), { state: 'running', progress: null }],
