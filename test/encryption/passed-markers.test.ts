@@ -249,6 +249,7 @@ describe('on memory', { tags: ['no-server'] }, () => {
 
 test.each(SITES.filter(([jobs]) => jobs !== 'memory'))(
   'on %s with the state in %s, a worker that does not mark the arguments reveals no marker',
+  { tags: ['release'] },
   async (...site) => {
     expect(await revealedBy(ALL_ROUTES, site, WORKER_CLASSES['does not mark'])).toEqual(NOTHING);
   },

@@ -42,15 +42,19 @@ describe.for(DATABASES)('on_duplicate on %s', (database) => {
     expect(started).toEqual([1, 3]);
   });
 
-  it('lets the last row of each key win, with ten workers and several batches', async () => {
-    const inbox = await openInbox(database, { ...WITH_STATE, poolSize: 2 });
-    for (let count = 0; count < 10; count += 1) await inbox.work([Reindex], { queues: ['other'] });
-    for (let first = 0; first < 120; first += 6) {
-      const rows = Array.from({ length: 6 }, (_, n) => change(first + n, { unique_key: `key-${n % 2}` }));
-      await inbox.insert(...rows);
-    }
-    expect((await runAll(inbox, ['key-0', 'key-1'])).toSorted()).toEqual([118, 119]);
-  });
+  it(
+    'lets the last row of each key win, with ten workers and several batches',
+    { tags: database === 'sqlite' ? [] : ['release'] },
+    async () => {
+      const inbox = await openInbox(database, { ...WITH_STATE, poolSize: 2 });
+      for (let count = 0; count < 10; count += 1) await inbox.work([Reindex], { queues: ['other'] });
+      for (let first = 0; first < 120; first += 6) {
+        const rows = Array.from({ length: 6 }, (_, n) => change(first + n, { unique_key: `key-${n % 2}` }));
+        await inbox.insert(...rows);
+      }
+      expect((await runAll(inbox, ['key-0', 'key-1'])).toSorted()).toEqual([118, 119]);
+    },
+  );
 
   it('fails a row without a state store, and keeps the column through the retry', async () => {
     const inbox = await openInbox(database);

@@ -1,4 +1,6 @@
 // @module-tag no-server
+// @module-tag release
+// Each case polls a thousand statuses through many seconds.
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ServerRefused } from '../../../lib/contract/index.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
