@@ -32,7 +32,9 @@ describe.for(Object.keys(STORES).filter((name) => isTested(name)))('erase() on %
     const { store, process, others } = await planted();
     const before = await placesOf(store, 'acme');
     const runs = process.runs.length;
-    expect(before).toEqual(PLACES.map((place) => `acme:${place}`));
+    // Monitoring still has the error of the forgotten job if that was among the last ones.
+    const certain = before.filter((place) => place !== 'acme:forgotten');
+    expect(certain).toEqual(PLACES.map((place) => `acme:${place}`));
 
     const expected = await process.admin.erase(ACME, { dryRun: true });
     expect(await placesOf(store, 'acme')).toEqual(before);
