@@ -18,10 +18,8 @@ export class CheckoutService {
   }
 
   async billFirst(orderId: number): Promise<void> {
-    // #region priority
     // A customer is waiting for this invoice, so it goes ahead of the monthly ones.
     await this.queue.push(new SendInvoice(orderId), { priority: 10 });
-    // #endregion
   }
 
   async billAll(orderIds: number[]): Promise<(string | null)[]> {

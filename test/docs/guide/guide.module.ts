@@ -18,14 +18,12 @@ const queueConnections = () => ({ default: memory() });
 
 @Module({
   imports: [
-    // #region middleware
     KinetisQueueModule.forRootAsync({
       connections: ['default'],
       useFactory: queueConnections,
       middleware: [TenantMiddleware],
       // Keep your other options.
     }),
-    // #endregion
   ],
   providers: [
     BillingService,

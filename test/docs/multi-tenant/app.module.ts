@@ -13,14 +13,12 @@ const queueConnections = () => ({ default: memory() });
 
 @Module({
   imports: [
-    // #region options
     KinetisQueueModule.forRootAsync({
       connections: ['default'],
       useFactory: queueConnections,
       captureMetadata: captureTenant,
       middleware: [DeliveryTenant],
     }),
-    // #endregion
   ],
   controllers: [InvoicesController],
   providers: [
