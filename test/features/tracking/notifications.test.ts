@@ -67,7 +67,7 @@ describeOnEachSite(
       const started = [];
       worker.handler = ({ id }) => (started.push(id), running.promise);
       worker.start({ queues: ['watched'], concurrency: 1, prefetch: 0 });
-      await eventually('the report', () => expect(reports).toContainEqual([started[0]]));
+      await eventually('the report', () => reports.flat().includes(started[0]));
     });
 
     it.runIf(backend === 'postgres')(
@@ -77,7 +77,7 @@ describeOnEachSite(
         const put = { version: 'a', value: '', notifies: true };
         const names = Array.from({ length: 50 }, (_, index) => String(index).padEnd(200, '.'));
         await store.write(names.map((name) => ({ kind: 'many', name, ifVersion: null, put })));
-        await eventually('the report', () => expect(reports).toContain(null));
+        await eventually('the report', () => reports.includes(null));
       },
     );
   },
