@@ -17,7 +17,7 @@ const { backends, seconds, callers, calls, jobs } = readCommandLine(
 );
 
 /** Callers read more often at first. */
-const SETTLE_MS = 12_000;
+const SETTLE_MS = 30_000;
 /** So many of the awaited jobs run after the idle time. */
 const PROBES = 48;
 const NOTICED = { result: ['end'], watch: ['start', 'progress', 'end'], output: ['end'] };
