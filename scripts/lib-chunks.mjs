@@ -23,6 +23,8 @@ const BACKEND_OPTIONS = [
   'backends/sqs/sqs.options.js',
 ];
 
+const REDIS_BACKEND = 'backends/redis/redis.backend';
+
 /** `kinetis-queue --version` and `--help` need only these. The rest of their layer imports packages. */
 const WITHOUT_PACKAGES = ['internal/help-text.js', 'internal/signals.js', 'internal/version.generated.js'];
 
@@ -35,6 +37,8 @@ export function sharedChunkOf(path) {
 /** Returns the name of a chunk with these modules: its only module, or their common folder. */
 export function chunkName(paths) {
   if (paths.length === 0) return 'bundler-helpers';
+  // The options of Redis are loaded before its backend, and their chunk has the name of the folder.
+  if (paths.includes(`${REDIS_BACKEND}.js`)) return REDIS_BACKEND;
   // The CLI has many chunks, because each command is loaded on its own. The last module of each imports the others.
   if (paths.length === 1 || paths.every((path) => path.startsWith('cli/')))
     return paths.at(-1).replace(/\.js$/, '');
