@@ -6,7 +6,7 @@ import { within } from '../../internal/deadline.js';
 import { eachPage } from '../../internal/each-page.js';
 import { type EntriesOf, positive, strictOptions } from '../../internal/options.js';
 import { randomText } from '../../internal/random.js';
-import { type Feature, inParts, type QueueConnection } from '../../queue/index.js';
+import { type Feature, inParts, mapInParts, type QueueConnection } from '../../queue/index.js';
 import { Records } from '../../state/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature } from '../../worker/index.js';
 import { type Activity, activityOf, type ActivityRecord, mergedActivity, periodsSince } from './activity.js';
@@ -268,8 +268,7 @@ export class Monitoring implements WorkerFeature {
 
   async activities(queues: readonly string[]): Promise<Map<string, Activity>> {
     const all = new Map<string, Activity>();
-    for (const part of inParts(queues, { maxCount: READ_SIZE }))
-      await Promise.all(part.map(async (queue) => all.set(queue, await this.#activityOf(queue))));
+    await mapInParts(queues, READ_SIZE, async (queue) => all.set(queue, await this.#activityOf(queue)));
     return all;
   }
 
@@ -318,8 +317,8 @@ export class Monitoring implements WorkerFeature {
         const note = notedErasure(view, [...errors, ...(toMerge.get(queue) ?? [])]);
         return { slices: {}, merged: [], ...stored, errors, ...note };
       });
-    for (const part of inParts(workers, { maxCount: READ_SIZE })) await Promise.all(part.map(eraseInWorker));
-    for (const part of inParts(known, { maxCount: READ_SIZE })) await Promise.all(part.map(eraseInQueue));
+    await mapInParts(workers, READ_SIZE, eraseInWorker);
+    await mapInParts(known, READ_SIZE, eraseInQueue);
     this.#shared = null;
   }
 
@@ -344,10 +343,7 @@ export class Monitoring implements WorkerFeature {
   /** The history of several queues in 60 periods, without their breakdowns. */
   async histories(queues: readonly string[], sinceSeconds = 3_600): Promise<QueueMetrics[]> {
     const read = await this.#historyReader(sinceSeconds * 1_000, (sinceSeconds * 1_000) / 60);
-    const all: QueueMetrics[] = [];
-    for (const part of inParts(queues, { maxCount: READ_SIZE }))
-      all.push(...(await Promise.all(part.map(read))));
-    return all;
+    return mapInParts(queues, READ_SIZE, read);
   }
 
   /** The workers are read first. A count that is merged meanwhile is then seen twice, which its serial shows. */
@@ -444,5 +440,5 @@ async function forEachHour(from: number, visit: (hour: number) => Promise<unknow
     { length: hourOf(Date.now()) - hourOf(from) + 1 },
     (_, index) => hourOf(from) + index,
   );
-  for (const part of inParts(hours, { maxCount: READ_SIZE })) await Promise.all(part.map(visit));
+  await mapInParts(hours, READ_SIZE, visit);
 }
