@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { DELAY_SECONDS, LIMITS_OVERRIDE, type LimitsOverride, type RateLimit } from '../contract/index.js';
 import { STEP_NAME } from '../features/steps/index.js';
+import { rateIn, secondsIn } from '../internal/typed-times.js';
 import { type Content, markup, type Params } from './html.js';
 import { Rejection } from './visit.js';
 
@@ -23,8 +24,6 @@ export const GROUP_CONCURRENCY: Field = {
 };
 export const GROUP_RATE: Field = { ...RATE, name: 'groupRate', label: 'Rate per group' };
 
-const UNIT_SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, min: 60, h: 3_600, d: 86_400 };
-
 /** Shows fields with their values. The one that `problem` is about is marked, and has the focus. */
 export function inputs(fields: readonly Field[], values: Params, problem?: Rejection | null): Content {
   return fields.map(({ name, label, placeholder }) => {
@@ -40,11 +39,6 @@ export function problemLine(problem: Rejection | null | undefined): Content {
 /** `rule` continues a sentence that begins with the label. */
 export function badValue({ name, label }: Field, rule: string): Rejection {
   return new Rejection(400, `"${label}" ${rule}.`, name);
-}
-
-function secondsIn(text: string): number {
-  const [, count, unit = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/.exec(text) ?? [];
-  return Number(count) * (UNIT_SECONDS[unit] ?? NaN);
 }
 
 export function delayIn(params: Params): number {
@@ -88,11 +82,8 @@ function concurrencyIn(params: Params, field: Field): number | null | undefined 
   throw badValue(field, 'must be a whole number of 1 or more, or none to lift the limit');
 }
 
-function rateIn(params: Params, field: Field): RateLimit | null | undefined {
-  const rate = limitIn(params[field.name], (text) => {
-    const [, max, period = ''] = /^(\d+)\s*\/\s*(.+)$/.exec(text) ?? [];
-    return { max: Number(max), perSeconds: secondsIn(period in UNIT_SECONDS ? `1${period}` : period) };
-  });
+function rateLimitIn(params: Params, field: Field): RateLimit | null | undefined {
+  const rate = limitIn(params[field.name], (text) => rateIn(text) ?? { max: NaN, perSeconds: NaN });
   if (v.is(LIMITS_OVERRIDE, { rate })) return rate;
   throw badValue(
     field,
@@ -108,9 +99,9 @@ export function limitsIn(params: Params): LimitsOverride {
     throw new Rejection(400, 'Fill in at least one limit.', CONCURRENCY.name);
   return {
     concurrency: concurrencyIn(params, CONCURRENCY),
-    rate: rateIn(params, RATE),
+    rate: rateLimitIn(params, RATE),
     perGroup: hasGroupLimit
-      ? { concurrency: concurrencyIn(params, GROUP_CONCURRENCY), rate: rateIn(params, GROUP_RATE) }
+      ? { concurrency: concurrencyIn(params, GROUP_CONCURRENCY), rate: rateLimitIn(params, GROUP_RATE) }
       : undefined,
   };
 }

@@ -1,11 +1,18 @@
-// Ages and times as an operator types them, in a flag or in a field of the dashboard.
+// Ages, rates and times as an operator types them, in a flag or in a field of the dashboard.
 
-const UNIT_SECONDS = { d: 86_400, h: 3_600, m: 60, s: 1 };
+const UNIT_SECONDS = { d: 86_400, h: 3_600, min: 60, m: 60, s: 1 };
 
 /** Returns NaN for a number without a unit, because reading "7" as seconds would delete almost everything. */
 export function secondsIn(age: unknown): number {
-  const [, count, unit] = /^(\d+(?:\.\d+)?)([dhms])$/.exec(String(age)) ?? [];
+  const [, count, unit] = /^(\d+(?:\.\d+)?)\s*(min|[dhms])$/.exec(String(age)) ?? [];
   return Number(count) * UNIT_SECONDS[unit as keyof typeof UNIT_SECONDS];
+}
+
+/** Reads a rate such as `100/1m` or `5/s`. Returns undefined for any other text, and for a rate of nothing. */
+export function rateIn(text: unknown): { max: number; perSeconds: number } | undefined {
+  const [, max, count, unit] = /^([1-9]\d*)\s*\/\s*([\d.]*)\s*([a-z]+)$/.exec(String(text)) ?? [];
+  const perSeconds = secondsIn(`${count || 1}${unit}`);
+  return perSeconds > 0 ? { max: Number(max), perSeconds } : undefined;
 }
 
 /** Completes "must be". */

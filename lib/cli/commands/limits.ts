@@ -1,9 +1,9 @@
 import * as v from 'valibot';
 import { type Queue, QueueAdmin } from '../../api/index.js';
-import { canListQueues, hasGroups, type RateLimit } from '../../contract/index.js';
+import { canListQueues, hasGroups } from '../../contract/index.js';
 import { Limits } from '../../features/limits/index.js';
 import { integer, must } from '../../internal/options.js';
-import { secondsIn } from '../../internal/typed-times.js';
+import { rateIn } from '../../internal/typed-times.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT } from '../../module/configuration/option.js';
 import { readEach } from '../../queue/index.js';
@@ -23,12 +23,6 @@ const CONCURRENCY = {
   ),
   defaultText: 'unchanged',
 };
-
-function rateIn(text: unknown): RateLimit | undefined {
-  const [, max, count, unit] = /^([1-9]\d*)\/([\d.]*)(\w)$/.exec(String(text)) ?? [];
-  const perSeconds = secondsIn(`${count || 1}${unit}`);
-  return perSeconds > 0 ? { max: Number(max), perSeconds } : undefined;
-}
 
 const RATE = {
   schema: must(
