@@ -1,10 +1,7 @@
 // How to read something from each of many queues without a round trip for each, and without taking over a connection pool.
-import { isBuiltIn, isBuiltInStore } from '../contract/index.js';
+import { FEWEST_SHARED_READS, isBuiltIn, isBuiltInStore } from '../contract/index.js';
 import { partsOf } from '../internal/batcher.js';
 import type { QueueConnection } from './queue-connection.js';
-
-/** Fewer reads would not share a request, and would each take a connection. */
-const FEWEST_TOGETHER = 8;
 
 /** Returns how many of these queues to read in one tick. `otherwise` applies if the reads would not share requests. */
 export function readsAtOnce(connection: QueueConnection, queues: number, otherwise = 1): number {
@@ -14,7 +11,7 @@ export function readsAtOnce(connection: QueueConnection, queues: number, otherwi
     (isBuiltIn(backend) && backend.readsAtOnce) || 0,
     store === null ? Infinity : (isBuiltInStore(store) && store.readsAtOnce) || 0,
   );
-  return most >= FEWEST_TOGETHER ? most : otherwise;
+  return most >= FEWEST_SHARED_READS ? most : otherwise;
 }
 
 /** Calls `read` for each item, which stands for one queue, and returns the results in order. */

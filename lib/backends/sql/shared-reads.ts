@@ -1,9 +1,7 @@
+import { FEWEST_SHARED_READS } from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { allByPosition, type Statement } from './dialects/statement.js';
 import type { SqlRow, SqlSession, SqlValue } from './executor/sql-executor.js';
-
-/** Fewer reads keep their own statement, whose plan may depend on the queue. */
-const FEWEST_SHARED = 8;
 
 /** The values in which the reads of a shared statement may differ. */
 const VARYING: ReadonlySet<string> = new Set(['queue', 'group', 'holds']);
@@ -43,7 +41,7 @@ export class SharedReads implements SqlSession {
   #send(batch: Batch<Read, Rows>): void {
     for (const alike of Map.groupBy(batch, ({ request }) => keyOf(request, false)).values()) {
       const distinct = [...Map.groupBy(alike, ({ request }) => keyOf(request, true)).values()] as Callers[];
-      if (distinct.length >= FEWEST_SHARED) this.#together(distinct);
+      if (distinct.length >= FEWEST_SHARED_READS) this.#together(distinct);
       else for (const callers of distinct) answer(callers, this.#alone(callers[0].request));
     }
   }
