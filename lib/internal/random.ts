@@ -1,5 +1,6 @@
 import { randomFillSync } from 'node:crypto';
 import { startupSnapshot } from 'node:v8';
+import { flatText } from './flat-text.js';
 
 /** Random bytes are fetched in bulk, because a call for a few costs as much as a call for thousands. */
 const pool = Buffer.alloc(4_096);
@@ -27,7 +28,7 @@ let serial = 0;
 export function uniqueText(): string {
   if (serial === 0) stem = randomText(9, 'base64url');
   serial = (serial + 1) % 1_000;
-  return stem + serial;
+  return flatText(stem, serial);
 }
 
 /** Encoding the random bytes of 50 ids takes as long as encoding those of one. */

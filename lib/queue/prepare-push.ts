@@ -27,6 +27,7 @@ import {
   withoutLazyDigit,
 } from '../contract/index.js';
 import { encodeEncryptedEnvelope, encryptArguments, type Keyring } from '../encryption/index.js';
+import { flatText } from '../internal/flat-text.js';
 import { randomIdDigits } from '../internal/random.js';
 import {
   assertNoLostField,
@@ -503,12 +504,12 @@ export function hashUniqueKey(key: string): string {
  * are neighbours in a database index, so inserts touch few pages however many jobs are waiting.
  */
 export function newId(): string {
-  return now().hex + withoutLazyDigit(randomIdDigits());
+  return flatText(now().hex, withoutLazyDigit(randomIdDigits()));
 }
 
 /** It still has 68 random bits. */
 function newLazyId(queue: string): string {
-  return now().hex + lazyDigitsOf(queue) + randomIdDigits().slice(3);
+  return flatText(now().hex, lazyDigitsOf(queue), randomIdDigits().slice(3));
 }
 
 let latest = { ms: NaN, iso: '', hex: '' };

@@ -1,5 +1,6 @@
 import { types } from 'node:util';
 import type { WireValue } from '../../contract/index.js';
+import { flatText } from '../../internal/flat-text.js';
 import type { Parse } from './schema-output.js';
 import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-value.js';
@@ -100,7 +101,7 @@ export const dateCodec = textCodec({
     }
     const text = Date.prototype.toISOString.call(date);
     if (text.length !== 24) throw new InvalidValue('a Date outside the years 0 to 9999', 'Pass getTime().');
-    return `${text.slice(0, 23)}000Z`;
+    return flatText(text.slice(0, 23), '000Z');
   },
   read(text) {
     const parts = RFC3339_UTC.exec(text);
