@@ -77,13 +77,14 @@ export class Session {
   isClosed = false;
   hasFailed = false;
   hasWritten = false;
+  /** `hideLate()` has changed entries of the journal in memory. */
+  hasRedacted = false;
   /** The record after `keepCopy()`. */
   #copy: RunView | undefined;
   /** The store's time was `now` at some moment between the `performance.now()` times `sentAt` and `at`. */
   #clock: { readonly now: number; readonly sentAt: number; readonly at: number };
   /** The sizes of the large outcomes, by child. Their records are not kept. */
   readonly #largeOutcomes = new Map<string, number>();
-  #hasRedacted = false;
   #broken: Interruption | undefined;
   #copying: Promise<RunView> | undefined;
   #refreshing: Promise<number> | undefined;
@@ -191,11 +192,11 @@ export class Session {
         encryptEntry(this.keyring, { ...plain, shown: displayed(plain.shown, redact), error }),
       );
     }
-    this.#hasRedacted = true;
+    this.hasRedacted = true;
   }
 
   async storeRedactions(): Promise<void> {
-    if (this.#hasRedacted) await this.request(() => this.journal.keepThrough(this.deadlineAt));
+    if (this.hasRedacted) await this.request(() => this.journal.keepThrough(this.deadlineAt));
   }
 
   /** Returns the descendants that have yet to end. Only a cancellation on request is final. */

@@ -340,8 +340,13 @@ async function parkJob(
 }
 
 /** A store without commits may be sharded, and lose any page by itself. Only a delivery that reads all pages notices that. */
-function cacheJournal({ parts: { steps }, claim, delivery, journal }: Session): string | undefined {
+function cacheJournal(session: Session): string | undefined {
+  const { claim, delivery, journal } = session;
+  const { steps } = session.parts;
   const { value: status } = claim.view;
+  // A handler that was busy outside its steps can hide a value after `storeRedactions()`. With this copy, the next delivery
+  // would find the step hidden, and the stored page would keep showing the value.
+  if (session.hasRedacted) return undefined;
   if (steps.tracker.records.client.commits.backend === null || !claim.owns(status)) return undefined;
   return steps.journals.keep(delivery.job.id, journal, status?.run as string);
 }

@@ -1,6 +1,7 @@
 // @module-tag no-server
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { DeferJobException } from '../../../lib/contract/index.js';
+import { Steps } from '../../../lib/features/steps/index.js';
 import type { JobSteps } from '../../../lib/jobs/index.js';
 import { countBytes } from '../../support/state-bytes.js';
 import { useVirtualTime } from '../../support/time.js';
@@ -67,4 +68,24 @@ it('keeps the journals of the jobs that parked last, within its limit', { tags: 
   expect(counter.bytes).toBeLessThan(large.length);
   await jobs[0].signal('go').then(() => site.drain());
   expect(counter.bytes).toBeGreaterThan(35 * large.length);
+});
+
+it('hides a value whose step was marked as sensitive, if the handler reaches it while the job parks', async () => {
+  const site = await shop();
+  const job = await site.begin((steps) => manySteps(steps, 'api-token').then(() => steps.waitFor('go')));
+  const parking = Promise.withResolvers<void>();
+  const { tracker } = site.main.connection.feature(Steps);
+  site.code = (steps) =>
+    Promise.all([
+      parking.promise.then(() => manySteps(steps, 'api-token', { sensitive: true })),
+      steps.waitFor('go').then(() => steps.waitFor('end')),
+    ]);
+  const update = tracker.records.update.bind(tracker.records);
+  vi.spyOn(tracker.records, 'update').mockImplementation(async (...args) => {
+    const view = await update(...args);
+    if (view.value?.state === 'waiting') parking.resolve();
+    return view;
+  });
+  await job.signal('go').then(() => site.drain());
+  expect(JSON.stringify(await job.steps())).not.toContain('api-token');
 });
