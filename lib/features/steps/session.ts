@@ -248,6 +248,8 @@ export class Session {
     const entries = pending.map(({ entry }) => entry);
     const children = pending.flatMap(({ child }) => child ?? []);
     if (children.length === 0) return this.appendAll(entries);
+    // After a conflict, an earlier child is pushed by itself. This commit would overtake that push, also in an ordered group.
+    if (this.journal.openChildren.some(({ isPushed }) => !isPushed)) return this.appendAll(entries);
     await this.assertClaim();
     await this.keepCopy();
     const { record, value: status } = this.claim.view;

@@ -52,3 +52,24 @@ it('starts no child for a worker that was frozen while another one finished the 
   const job = await site.begin(parentIn(site));
   expect([site.ran, await job.result()]).toEqual([['ship'], 'ship']);
 });
+
+it('pushes children in the order of their steps if only the commit of the first one conflicts', async () => {
+  const site = await shop();
+  const [committing, hasSecond] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  onCommit(site, 'steps-page', async (send) => {
+    committing.resolve();
+    await hasSecond.promise;
+    return send();
+  });
+  await site.begin(async (steps, _, delivery) => {
+    const child = (name: string) => steps.job(name, new LabelledJob(name), site.here);
+    const first = child('first');
+    await committing.promise;
+    // The commit requires the version of the status that it has seen.
+    await delivery.progress(1);
+    const second = child('second');
+    hasSecond.resolve();
+    return Promise.all([first, second]);
+  });
+  expect(site.ran).toEqual(['first', 'second']);
+});
