@@ -2,6 +2,9 @@
 //
 //   { "to": "ada@example.com", "token": "[encrypted]", "#encrypted": { "paths": [["token"]], "values": "<ciphertext>" } }
 //
+// A job with steps always has that entry. A string of 262,144 characters or more, outside an array, is in the entry's `texts`
+// instead, and `values` has `[encrypted]` in its place.
+//
 // Whatever copies or drops the arguments thereby does the same with their ciphertext. Arguments are *locked* if they still have
 // that entry after `openArguments()`.
 import { randomUUID } from 'node:crypto';

@@ -1,4 +1,14 @@
 // Several checks can see one event, such as a crash. This leaves one finding for it.
+//
+// | This finding               | Replaces                                                                     |
+// | -------------------------- | ---------------------------------------------------------------------------- |
+// | `no-worker`                | `stalled` and `silent-worker`, whose details it adds, and `schedule-overdue` |
+// | `stalled`                  | `silent-worker`, whose details it adds                                       |
+// | `failing`, `unknown-class` | Other failures with the same error                                           |
+// | `schedule-failing`         | `failing`, if all its jobs have the schedule's class and error               |
+// | `schedule-blocked`         | `hung`, for the blocking job                                                 |
+// | `workers-busy`             | `slower`                                                                     |
+// | `limit`                    | The pause or override that holds the jobs back                               |
 import { sentences } from './evidence.js';
 import type { HealthFinding } from './finding.js';
 

@@ -152,7 +152,13 @@ export async function latestOfKey(
 export interface NewestJobs extends Omit<JobSearchPage, 'jobs' | 'stoppedAt'> {
   /** `listedAt` is the time by which they are ordered. */
   readonly jobs: readonly (JobSummary & { readonly listedAt: Date | null })[];
-  /** The lists that could be read only in part in this order, such as `delayed jobs of "mail"`. */
+  /**
+   * The lists that could be read only in part in this order, such as `delayed jobs of "mail"`. That happens to:
+   *
+   * - More than 1,000 delayed or running jobs of a queue on Redis.
+   * - More than 1,000 ready ones there, if they are in dozens of groups or priorities, or mixed with retried or formerly delayed jobs.
+   * - More than 200 debounced jobs, or jobs in a list of a custom backend or store.
+   */
   readonly withGaps: readonly string[];
 }
 

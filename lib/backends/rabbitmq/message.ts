@@ -1,4 +1,9 @@
-// The released format of a job's message. docs/reference/storage.md describes it.
+// The released format of a job's message. The `message-id` is the job id, a dot and a publish id. The headers are optional:
+//
+// - `id` is set when a job is republished, and `leaseSeconds` when it has its own.
+// - `v` defaults to 1. `serial`, `attempts`, `deferrals`, `graceRounds` and `priority` default to 0. A quorum queue's delivery
+//   count is added to `attempts`.
+// - `crashes` counts the deliveries without an outcome on a classic queue. An invalid value counts as 0. A failure removes it.
 import type { Message } from 'amqplib';
 import {
   DEFERRED_RANK,

@@ -7,7 +7,31 @@ import { replyCodeOf } from './server-errors.js';
 export type ScriptRunner = typeof runScript<unknown>;
 type ScriptName = keyof typeof SCRIPTS;
 
-/** The keys of one queue. docs/reference/storage.md describes them. */
+/**
+ * The keys of one queue, which are a released format.
+ *
+ * | Key                          | Type   | Content                                                              |
+ * | ---------------------------- | ------ | -------------------------------------------------------------------- |
+ * | `pending`                    | list   | New jobs without a priority, key or tracking                         |
+ * | `prioritized`, `group-ready` | zset   | Other ready jobs                                                     |
+ * | `delayed`, `group-delayed`   | zset   | Jobs by due time in milliseconds                                     |
+ * | `leased`, `group-leased`     | zset   | Delivery tokens by lease expiry                                      |
+ * | `running`, `group-running`   | hash   | Running jobs by token                                                |
+ * | `bodies`                     | hash   | Bodies over 2 KB                                                     |
+ * | `unique`                     | hash   | Unique keys (SHA-256) and their jobs                                 |
+ * | `locators`                   | hash   | Where each keyed or tracked job is, its claim, and notes of removals |
+ * | `failed`                     | hash   | Failed jobs by id                                                    |
+ * | `failed-index`               | zset   | Their ids by time in microseconds                                    |
+ * | `outcomes`                   | hash   | Expiry and outcome by job id                                         |
+ * | `outcome-times`              | zset   | Their ids by the time of the success                                 |
+ * | `place`                      | string | A counter that orders jobs                                           |
+ * | `paused`                     | string | Exists while paused                                                  |
+ * | `pause-time`                 | hash   | The start of that pause                                              |
+ * | `group-permits`              | zset   | Tokens and retries that hold a group                                 |
+ * | `group-turns`, `group-sizes` | zset   | Groups by next turn, and by size                                     |
+ * | `timers`                     | zset   | Rates, pauses and holds by end time                                  |
+ * | `limits`                     | hash   | Limits, and their override with its time                             |
+ */
 export type QueueKey = (typeof SCRIPTS)[ScriptName]['keys'][number] | 'locators';
 
 /** The keys that each script takes. See scripts/parts/locators-key.lua for the last one. */

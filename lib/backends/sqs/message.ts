@@ -1,4 +1,8 @@
-// The released format of a job's message, and the limits of SQS that apply to it. docs/reference/storage.md describes the format.
+// The released format of a job's message, and the limits of SQS that apply to it.
+//
+// The body escapes U+FFFE and U+FFFF. The attributes are `v`, which is omitted when it is 1, `leaseSeconds`, `maxAttempts` and
+// `metadata`. A message that replaces another one has `earlierAttempts`, which is added to its receive count.
+// docs/reference/storage.md lists the attributes that a dead-letter copy adds.
 import type { Message, MessageAttributeValue } from '@aws-sdk/client-sqs';
 import {
   type Failure,

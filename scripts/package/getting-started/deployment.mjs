@@ -1,4 +1,7 @@
 // Replays the files of docs/deploying on the tutorial's application, with the variables that the page gives them.
+// It follows the Dockerfile's instructions in folders, runs the commands of the image, the manifests and the unit, requests each
+// probe, runs a job, and stops each process with SIGTERM. `systemd-analyze verify` checks the unit.
+// test/programs/platforms.test.ts runs PM2, and imitates Heroku by signalling every process.
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { readdir, readFile, writeFile } from 'node:fs/promises';

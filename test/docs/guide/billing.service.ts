@@ -2,6 +2,7 @@ import { Injectable } from '@nestjs/common';
 import { Queue } from '@kinetis/nestjs-queue';
 import { SendInvoice } from './order.jobs.js';
 
+// #region example
 @Injectable()
 export class BillingService {
   constructor(private readonly queue: Queue) {}
@@ -10,3 +11,4 @@ export class BillingService {
     return await this.queue.push(new SendInvoice(orderId), { metadata: { requestedBy: userId } });
   }
 }
+// #endregion

@@ -1,6 +1,7 @@
 import { DeferJobException, FailJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { Payments } from './services.js';
 
+// #region example
 // Waits 10, 20, 40 and 80 seconds between its five attempts.
 @Job({ queue: 'payments', maxAttempts: 5, backoff: { base: 10, factor: 2, max: 600 } })
 export class ChargeOrder {
@@ -15,3 +16,4 @@ export class ChargeOrder {
     if (!ok) throw new Error(`The payment API returned ${status}.`);
   }
 }
+// #endregion

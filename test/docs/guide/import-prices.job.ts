@@ -1,6 +1,7 @@
 import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { Catalog } from './services.js';
 
+// #region example
 @Job({ timeoutSeconds: 120, maxAttempts: 3, backoff: 60 })
 export class ImportPrices {
   constructor(readonly supplierId: number) {}
@@ -13,3 +14,4 @@ export class ImportPrices {
     await catalog.updatePrices(await response.text());
   }
 }
+// #endregion

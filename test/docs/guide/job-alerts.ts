@@ -2,6 +2,7 @@ import { Injectable } from '@nestjs/common';
 import { JobFailedPermanently, OnJobEvent } from '@kinetis/nestjs-queue';
 import { Alerts } from './services.js';
 
+// #region example
 @Injectable()
 export class JobAlerts {
   constructor(private readonly alerts: Alerts) {}
@@ -11,3 +12,4 @@ export class JobAlerts {
     await this.alerts.send(`${event.class} ${event.id} failed: ${event.cause}`);
   }
 }
+// #endregion

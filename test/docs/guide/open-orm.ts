@@ -2,7 +2,6 @@ import { MikroORM } from '@mikro-orm/sqlite';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 
 export async function openOrm(file: string): Promise<MikroORM> {
-  // #region setup
   const orm = await MikroORM.init({
     dbName: file,
     entities: [],
@@ -13,6 +12,5 @@ export async function openOrm(file: string): Promise<MikroORM> {
   // SQLite only: the application and the worker share one file.
   await orm.em.getConnection().execute('pragma journal_mode = wal');
   await migrateSqlQueue(orm);
-  // #endregion
   return orm;
 }

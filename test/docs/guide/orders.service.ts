@@ -3,6 +3,7 @@ import { JobHandler, OnJobFailed, Queue } from '@kinetis/nestjs-queue';
 import { Alerts, Carrier } from './services.js';
 import { ShipOrder } from './ship-order.job.js';
 
+// #region example
 @Injectable()
 export class OrdersService {
   constructor(
@@ -25,3 +26,4 @@ export class OrdersService {
     await this.alerts.send(`Ship order ${job.data.orderId} by hand: ${String(error)}`);
   }
 }
+// #endregion

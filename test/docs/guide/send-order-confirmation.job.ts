@@ -1,6 +1,7 @@
 import { Handle, Job } from '@kinetis/nestjs-queue';
 import { Mailer } from './services.js';
 
+// #region example
 @Job({ name: 'SendOrderMail', queue: 'mail' }) // the former name of the class
 export class SendOrderConfirmation {
   constructor(
@@ -13,3 +14,4 @@ export class SendOrderConfirmation {
     await mailer.confirmOrder(this.orderId, this.language);
   }
 }
+// #endregion

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Injectable } from '@nestjs/common';
 import type { JobDelivery, JobMiddleware } from '@kinetis/nestjs-queue';
 
+// #region example
 export const currentTenant = new AsyncLocalStorage<string | undefined>();
 
 @Injectable()
@@ -10,3 +11,4 @@ export class TenantMiddleware implements JobMiddleware {
     return currentTenant.run(delivery.metadata['tenant'], next);
   }
 }
+// #endregion

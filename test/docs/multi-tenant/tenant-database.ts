@@ -3,6 +3,7 @@ import { REQUEST } from '@nestjs/core';
 import knex, { type Knex } from 'knex';
 import type { TenantPayload } from './tenant.strategy.js';
 
+// #region example
 /** A singleton closes the pools, because Nest calls no shutdown hooks on durable providers. */
 @Injectable()
 export class TenantPools implements OnApplicationShutdown {
@@ -30,3 +31,4 @@ export class TenantDatabase {
     this.knex = pools.open(tenant);
   }
 }
+// #endregion

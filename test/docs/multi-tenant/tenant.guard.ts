@@ -1,6 +1,7 @@
 import { type CanActivate, type ExecutionContext, Injectable } from '@nestjs/common';
 import { TENANT } from './current-tenant.js';
 
+// #region example
 @Injectable()
 export class TenantGuard implements CanActivate {
   canActivate(context: ExecutionContext): boolean {
@@ -8,3 +9,4 @@ export class TenantGuard implements CanActivate {
     return headers[TENANT] === undefined || headers[TENANT] === user?.tenant;
   }
 }
+// #endregion

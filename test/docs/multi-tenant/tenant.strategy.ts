@@ -6,6 +6,7 @@ import {
 } from '@nestjs/core';
 import { TENANT } from './current-tenant.js';
 
+// #region example
 /** What a tenant's durable providers receive as REQUEST. */
 export interface TenantPayload {
   readonly tenant: string;
@@ -36,3 +37,4 @@ export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
     };
   }
 }
+// #endregion

@@ -5,7 +5,6 @@ import { ArchivesModule } from './archives/archives.module.js';
 
 @Module({
   imports: [
-    // #region isolation
     KinetisQueueModule.forRootAsync({
       connections: ['default'],
       useFactory: queueConnections,
@@ -13,7 +12,6 @@ import { ArchivesModule } from './archives/archives.module.js';
       isolation: { entry: 'dist/worker.js' },
     }),
     ArchivesModule,
-    // #endregion
   ],
 })
 export class AppModule {}

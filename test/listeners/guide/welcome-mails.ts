@@ -3,6 +3,7 @@ import { OnQueuedEvent } from '@kinetis/nestjs-queue/event-emitter';
 import { Mailer } from './mailer.js';
 import { UserRegistered } from './user-registered.event.js';
 
+// #region example
 @Injectable()
 export class WelcomeMails {
   constructor(private readonly mailer: Mailer) {}
@@ -17,3 +18,4 @@ export class WelcomeMails {
     await this.mailer.send(event.email, 'How was your first week?');
   }
 }
+// #endregion

@@ -5,53 +5,12 @@ import { createServer, globalAgent } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Provider } from '@nestjs/common';
-import { Test } from '@nestjs/testing';
-import {
-  connectQueue,
-  defineJob,
-  FailJobException,
-  KinetisQueueModule,
-  memory,
-  provideJobs,
-} from '@kinetis/nestjs-queue';
+import { connectQueue, defineJob, FailJobException, memory } from '@kinetis/nestjs-queue';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
-import { drain, recordQueues } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { makeCertificate } from '../../../backends/security/support/certificates.js';
 import { scaleWorkers } from './scale-workers.js';
-import { CatalogUploads, Files, ImportCatalog, Products } from './uploads.js';
 import { WebhookClient } from './webhook-client.js';
-
-async function appWith(...providers: Provider[]) {
-  const builder = Test.createTestingModule({
-    imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
-    providers,
-  });
-  recordQueues(builder);
-  const app = await builder.compile();
-  app.useLogger(false);
-  onTestFinished(() => app.close());
-  return app;
-}
-
-test('a payload that is too large for a job reaches the handler', async () => {
-  const files = new Map<string, string>();
-  const useValue = { put: files.set.bind(files), get: files.get.bind(files) };
-  const sizes: number[] = [];
-  const products = { upsertFromCsv: (csv: string) => sizes.push(csv.length) };
-  const app = await appWith(
-    CatalogUploads,
-    ...provideJobs(ImportCatalog),
-    { provide: Files, useValue },
-    { provide: Products, useValue: products },
-  );
-
-  await app.get(CatalogUploads).accept('a'.repeat(17 * 2 ** 20));
-  await drain(app);
-
-  expect(sizes).toEqual([17 * 2 ** 20]);
-});
 
 test('the serverless function stores a job for each request', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-recipes-'));

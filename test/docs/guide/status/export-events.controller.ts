@@ -4,6 +4,7 @@ import { finalize, from, map, Subject, takeUntil } from 'rxjs';
 import { UserId } from './auth.js';
 import { ExportYearlyOrders } from './exports.module.js';
 
+// #region example
 @Controller('exports')
 export class ExportEventsController implements OnModuleDestroy {
   private readonly shutdown = new Subject<void>();
@@ -26,3 +27,4 @@ export class ExportEventsController implements OnModuleDestroy {
     this.shutdown.next();
   }
 }
+// #endregion

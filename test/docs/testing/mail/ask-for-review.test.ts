@@ -5,6 +5,7 @@ import { advanceTime, drain, recordQueues } from '@kinetis/nestjs-queue/testing'
 import { expect, test, vi } from 'vitest';
 import { Mailer } from './mailer.js';
 
+// #region example
 @Job({ queue: 'mail', steps: true })
 class AskForReview {
   constructor(readonly email: string) {}
@@ -37,3 +38,4 @@ test('asks for a review three days after the parcel arrives', async () => {
   expect(await job.status()).toMatchObject({ state: 'succeeded' });
   await app.close();
 });
+// #endregion

@@ -1,5 +1,4 @@
 // @module-tag no-server
-// #region file
 import { Test, type TestingModule } from '@nestjs/testing';
 import { drain, recordQueues, type RecordedQueues, runJob } from '@kinetis/nestjs-queue/testing';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
@@ -8,6 +7,7 @@ import { Mailer } from './mailer.js';
 import { RegistrationsController } from './registrations.controller.js';
 import { SendWelcomeEmail } from './send-welcome-email.job.js';
 
+// #region setup
 const mailer = { send: vi.fn() };
 let app: TestingModule;
 let queues: RecordedQueues;
