@@ -90,7 +90,7 @@ export class Shop {
 
   /**
    * Does what a recipe says. A `file:` block is written and a `diff` block is applied, each to the last path that the
-   * text before it names. An `sh` block is run, unless it needs a job's id or is marked `not run:`.
+   * text before it names. An `sh` block is run, unless it needs a job's id, or its `not run:` marker leaves it to the test.
    */
   async follow(recipe: string): Promise<void> {
     const text = readFileSync(`docs/recipes/${recipe}.md`, 'utf8');
@@ -99,7 +99,7 @@ export class Shop {
       const path = matches(before, /`([\w/.-]+\.(?:ts|sql|prisma|ya?ml)|Dockerfile)`/g).at(-1)!;
       if (marker.startsWith('file: ')) this.write(path, code);
       else if (language === 'diff') this.write(path, patched(this.read(path), code));
-      else if (language === 'sh' && !code.includes('<id>') && !marker.startsWith('not run: '))
+      else if (language === 'sh' && !code.includes('<id>') && !marker.includes("the recipe's test"))
         await this.#runBlock(code);
     }
   }
