@@ -58,5 +58,8 @@ export async function claimForm({ site, params, settings }: Visit, action: Actio
   });
   const claiming = claims.tryUpdate(digestOf(params), (claim) => (claim === null ? {} : undefined));
   if ((await within(settings.timeoutMs, claiming)).written === undefined)
-    throw new Rejection(409, 'This form had already been sent, so it was not carried out a second time.');
+    throw new Rejection(
+      409,
+      'This form had already been sent. Go back, and check whether it has taken effect.',
+    );
 }
