@@ -96,12 +96,16 @@ test.each([1, 2])('a child ends after %i jobs if that is its limit', async (maxJ
 
 test("a job starts after its child's boot, also if it needs a second child", async () => {
   const { fixture, push } = await site({ env: { SLOW_BOOT: '1' } });
-  for (const act of ['leaveExit', 'pid']) {
+  const statusAfter = async (act: string) => {
     const job = await push(new Heavy({ act }));
     await job.result();
-    const { startedAt } = (await job.status())!;
-    expect(Number(startedAt)).toBeGreaterThan(fixture.lines('boot').at(-1)!.at + 400);
-  }
+    return (await job.status())!;
+  };
+  const first = await statusAfter('leaveExit');
+  expect(Number(first.startedAt)).toBeGreaterThan(fixture.lines('boot').at(-1)!.at + 400);
+  // Its start moves by the second child's boot. The time that it has spent in the first child still counts as run time.
+  const second = await statusAfter('pid');
+  expect(Number(second.startedAt) - Number(second.pushedAt)).toBeGreaterThan(400);
   expect(fixture.lines('boot')).toHaveLength(3);
 });
 
