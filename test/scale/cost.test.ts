@@ -1,4 +1,5 @@
 // @module-tag release
+// @module-tag alone
 // Checks the guarantee "Cost follows the work". CONTRIBUTING.md describes how to run and extend it.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

@@ -1,4 +1,5 @@
 // @module-tag release
+// @module-tag alone
 // It measures how late real delays of up to 20 seconds end.
 import assert from 'node:assert/strict';
 import { setTimeout as pause } from 'node:timers/promises';
