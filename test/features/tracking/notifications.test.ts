@@ -61,7 +61,10 @@ describeOnEachSite(
       const jobs = Array.from({ length: RESTING_PER_POLL + 1 }, () => new LabelledJob('a'));
       const ids = await waiter.queue.pushMany(jobs, { queue: 'watched' });
       for (const id of ids) Array.fromAsync(waiter.queue.job(id).watch()).catch(() => undefined);
-      await waitFor('the request', async () => (await store.read('job-watchers', ['all'])).records[0]);
+      await eventually(
+        'the request',
+        async () => (await store.read('job-watchers', ['all'])).records[0] !== null,
+      );
       const running = deferred();
       onTestFinished(() => running.resolve());
       const started = [];
