@@ -36,7 +36,8 @@ export function testScenarios(
   const seesEvents = ([, scenario]: [string, Scenario]) => String(scenario).includes(seeEvents.name);
   const body = ([name, scenario]: [string, Scenario], { expect }: TestContext) =>
     check(name, scenario, expect);
-  test.concurrent.for(scenarios.filter((each) => !seesEvents(each)))('%s', body);
+  // A scenario shares its process with 15 others, so it takes up to 30 times as long as it does alone.
+  test.concurrent.for(scenarios.filter((each) => !seesEvents(each)))('%s', { timeout: 180_000 }, body);
   test.for(scenarios.filter(seesEvents))('%s', { tags: ['release'] }, body);
 }
 
