@@ -1,3 +1,4 @@
+// @module-tag release
 import { expect, it, onTestFinished } from 'vitest';
 import { eventually } from '../support/eventually.js';
 import { FeatureFixture } from '../support/feature-fixture.js';
@@ -8,10 +9,8 @@ const COUNT = 11_500;
 
 describeOnEachSite(
   'the default retention of failed jobs',
-  (servers, name) => {
-    const tags = name === 'redis' ? [] : ['release'];
-
-    it('keeps every job that an outage has failed, and reports the pile', { tags }, async () => {
+  (servers) => {
+    it('keeps every job that an outage has failed, and reports the pile', async () => {
       const fixture = new FeatureFixture(servers);
       onTestFinished(() => fixture.stop());
       const causes = async () =>

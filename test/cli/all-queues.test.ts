@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { keepsFailedJobs } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { newJob } from '../support/backends/jobs.js';
@@ -8,7 +8,7 @@ import { commandLine, jsonOf } from './support/command-line.js';
 import { failJob } from './support/fail-job.js';
 import { filled } from './support/filled.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
-import { STORES } from './support/stores.js';
+import { describeOnEachStore } from './support/stores.js';
 
 const QUEUES = ['imports', 'mail', 'reports'];
 
@@ -22,7 +22,7 @@ async function failMany({ backend }: Store, ofEach: number): Promise<void> {
   }
 }
 
-describe.each(STORES)('on %s', (_, open) => {
+describeOnEachStore('on %s', (_, open) => {
   test.each([
     ['retry', '--all', { retried: 330, duplicates: 0 }],
     ['flush', '--force', { flushed: 330 }],

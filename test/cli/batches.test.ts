@@ -1,5 +1,5 @@
 import { Test } from '@nestjs/testing';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { Job, KinetisQueueModule, provideJobs, Sensitive } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
 import { formatTable } from '../../lib/cli/terminal.js';
@@ -8,7 +8,7 @@ import { waitFor } from '../support/eventually.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
 import { sqliteStore } from './support/sqlite-store.js';
-import { type OpenStore, STORES } from './support/stores.js';
+import { describeOnEachStore, type OpenStore } from './support/stores.js';
 
 const SECRET = 'secret-token-4711';
 const ran: string[] = [];
@@ -68,7 +68,7 @@ test('columns stay aligned after wide and combining characters', { tags: ['no-se
   ).toBe('顧客🎉  a\ne\u0301       b');
 });
 
-describe.each(STORES)('on %s', (_, open) => {
+describeOnEachStore('on %s', (_, open) => {
   test('batch show explains a failed flow without sensitive values, and batch retry continues it', async () => {
     const { app, queue, json, text } = await start(open);
     const { id } = await queue.flow({

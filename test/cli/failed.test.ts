@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { encodeBody, type NewJob } from '../../lib/contract/index.js';
 import { hashUniqueKey } from '../../lib/queue/index.js';
 import { newJob } from '../support/backends/jobs.js';
@@ -7,7 +7,7 @@ import { commandLine, jsonOf } from './support/command-line.js';
 import { limitedFolder } from './support/config-file.js';
 import { failJob } from './support/fail-job.js';
 import { sqliteStore } from './support/sqlite-store.js';
-import { STORES } from './support/stores.js';
+import { describeOnEachStore } from './support/stores.js';
 
 const SECRET = 'hunter2-in-the-payload';
 
@@ -30,7 +30,7 @@ function mailJob(n: number, queue = 'mail', uniqueKey: string | null = null): Ne
 /** Of mailJob(1). */
 const ID = mailJob(1).id;
 
-describe.each(STORES)('on %s', (_, open) => {
+describeOnEachStore('on %s', (_, open) => {
   test('failed list shows what was given up on, newest first, and no argument', async () => {
     const { env, backend } = await open();
     await failJob(backend, mailJob(1), `no such template\nin ${'a long text '.repeat(9)}`);

@@ -1,5 +1,5 @@
 import { Test } from '@nestjs/testing';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Scheduler } from '../../lib/features/schedules/index.js';
 import { Queue, QueueSchedules } from '../../lib/api/index.js';
 import {
@@ -15,7 +15,7 @@ import { drain, fireSchedules } from '../../lib/testing.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
 import { sqliteStore } from './support/sqlite-store.js';
-import { type OpenStore, STORES } from './support/stores.js';
+import { describeOnEachStore, type OpenStore } from './support/stores.js';
 
 const SECRET = 'secret-token-4711';
 
@@ -65,7 +65,7 @@ async function start(open: OpenStore) {
   };
 }
 
-describe.each(STORES)('on %s', (_, open) => {
+describeOnEachStore('on %s', (_, open) => {
   test('job show prints results and errors without sensitive values, and exits with 1 for an unknown id', async () => {
     const { app, queue, json, text } = await start(open);
     const ids = [await queue.push(new Export('ok')), await queue.push(new Export('fails'))];

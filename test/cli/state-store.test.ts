@@ -13,7 +13,7 @@ import { temporaryFile } from '../support/sql/files.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
 import { sqliteStore } from './support/sqlite-store.js';
-import { STORES } from './support/stores.js';
+import { describeOnEachStore } from './support/stores.js';
 
 const TOPIC = 'state store';
 const NAMES_STATE = { QUEUE_CONNECTIONS: 'default,state', QUEUE_STATE_STORE: 'state' };
@@ -31,7 +31,7 @@ async function unmigratedState(): Promise<Record<string, string>> {
   return { ...NAMES_STATE, QUEUE_STATE_CONNECTION: 'sql', DB_STATE_DATABASE: file };
 }
 
-describe.each(STORES)('a state store on %s', (_, open) => {
+describeOnEachStore('a state store on %s', (_, open) => {
   test('is checked by doctor only if it is on', async () => {
     const { env } = await open();
     expect((await findingsOf(env)).about(TOPIC)).toEqual([]);

@@ -94,14 +94,14 @@ export const BACKENDS = {
 
 type Name = keyof typeof BACKENDS;
 
-/** Where the jobs are, and where their state is. CI tests each broker with one store, and the release tier with the other. */
+/** Where the jobs are, and where their state is. CI tests one broker with one store, and the release tier the other pairs. */
 const SITES: readonly (readonly [jobs: Name, state: Name, tags?: string[]])[] = [
   ...(['memory', 'sqlite', 'postgres', 'mariadb', 'mysql', 'redis', 'redis-cluster'] as const).map(
     (name) => [name, name] as const,
   ),
   ['rabbitmq', 'postgres', ['release']],
   ['rabbitmq', 'redis'],
-  ['sqs', 'postgres'],
+  ['sqs', 'postgres', ['release']],
   ['sqs', 'redis', ['release']],
 ];
 

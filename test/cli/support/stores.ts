@@ -1,3 +1,4 @@
+import { describe } from 'vitest';
 import { redis } from '../../../lib/redis.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import { newPrefix } from '../../support/redis/queue.js';
@@ -46,3 +47,14 @@ export const STORES: readonly (readonly [name: string, open: OpenStore])[] = [
   ...(isTested('mariadb') ? [['mariadb', serverStore.bind(null, 'mariadb')] as const] : []),
   ...(isTested('redis') ? [['redis', redisStore] as const] : []),
 ];
+
+/**
+ * Describes a suite for each of `STORES`. A command's logic is the same on all of them, and every-command.test.ts runs each command
+ * on each server. So only the release tier repeats the suite on servers.
+ */
+export function describeOnEachStore(title: string, suite: (name: string, open: OpenStore) => void): void {
+  for (const [name, open] of STORES)
+    describe(title.replace('%s', name), { tags: name === 'sqlite' ? [] : ['release'] }, () => {
+      suite(name, open);
+    });
+}

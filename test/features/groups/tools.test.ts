@@ -1,5 +1,5 @@
 import { AggregationTemporality } from '@opentelemetry/sdk-metrics';
-import { describe, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { type GroupingBackend, memory, provideJobs } from '../../../lib/index.js';
 import { Queue, QueueAdmin } from '../../../lib/api/index.js';
 import { drain } from '../../../lib/testing.js';
@@ -7,7 +7,7 @@ import { BoardFixture } from '../../bull-board/support/board-fixture.js';
 import { commandLine, jsonOf } from '../../cli/support/command-line.js';
 import { folderWith, OVERRIDE, sqliteFactory } from '../../cli/support/config-file.js';
 import { sqliteStore, type Store } from '../../cli/support/sqlite-store.js';
-import { STORES } from '../../cli/support/stores.js';
+import { describeOnEachStore } from '../../cli/support/stores.js';
 import { mentions } from '../../support/mentions.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { Notify } from '../../telemetry/support/order.jobs.js';
@@ -25,7 +25,7 @@ async function filled({ backend }: Store, ...labels: string[]): Promise<Queue> {
   return queue;
 }
 
-describe.each(STORES)('the CLI on %s', (_, open) => {
+describeOnEachStore('the CLI on %s', (_, open) => {
   test('stats shows the limits, what holds a queue back and its largest groups', async () => {
     const store = await open();
     const queue = await filled(store, 'x1', 'y1', 'y2', 'y3');

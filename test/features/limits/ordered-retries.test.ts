@@ -6,7 +6,7 @@ import { testBackendContext } from '../../../lib/testing.js';
 import { BoardFixture } from '../../bull-board/support/board-fixture.js';
 import { sqliteStore } from '../../cli/support/sqlite-store.js';
 import { commandLine } from '../../cli/support/command-line.js';
-import { STORES } from '../../cli/support/stores.js';
+import { describeOnEachStore } from '../../cli/support/stores.js';
 import { Pay, startDashboard } from '../../dashboard/support.js';
 import { eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
@@ -112,7 +112,7 @@ describe('the failed jobs of an ordered group keep their order', { tags: ['no-se
   });
 });
 
-describe.each(STORES)('the CLI on %s', (_, openStore) => {
+describeOnEachStore('the CLI on %s', (_, openStore) => {
   const pushed = async (store: Awaited<ReturnType<typeof openStore>>, count: number) => {
     const { queue } = new WorkerFixture(store.backend);
     return queue.pushMany(
