@@ -8,14 +8,16 @@ import { eventually, Shop, TOKEN } from './support/shop.js';
 
 const JOBS = ['CreateInvoice', 'BuildSalesReport', 'FulfillOrder', 'CompressFile'];
 
-const PUSH_ISOLATED_JOB = `
+const PUSH_JOBS = `
   import { NestFactory } from '@nestjs/core';
   import { Queue } from '@kinetis/nestjs-queue';
   import { AppModule } from './dist/app.module.js';
   import { CompressFile } from './dist/isolation.js';
+  import { FulfillOrder } from './dist/steps.js';
 
   const app = await NestFactory.createApplicationContext(AppModule);
   await app.get(Queue).push(new CompressFile('package.json'));
+  await app.get(Queue).push(new FulfillOrder('1'));
   await app.close();`;
 
 const GRANTS = ['backends/sql', 'recipes/drizzle'].flatMap((page) =>
@@ -56,7 +58,7 @@ test('Drizzle, pino, a schedule, steps and an isolated job work together without
   for (const guide of ['schedules', 'steps', 'isolation']) shop.addExample(guide);
   shop.addDevelopmentLogin();
   shop.copy('test/recipes/support/place-orders.mjs', 'place-orders.mjs');
-  shop.write('compress.mjs', PUSH_ISOLATED_JOB);
+  shop.write('push-jobs.mjs', PUSH_JOBS);
   await shop.run('npm run build');
   await deploy(shop, users);
 
@@ -65,8 +67,7 @@ test('Drizzle, pino, a schedule, steps and an isolated job work together without
   const headers = { authorization: `Bearer ${TOKEN}` };
   for (const path of ['/health', '/health/demand'])
     expect((await fetch(web.url + path, { headers })).status).toBe(200);
-  await web.post('/orders/1/fulfill');
-  await shop.run('node place-orders.mjs 4900 && node compress.mjs');
+  await shop.run('node place-orders.mjs 4900 && node push-jobs.mjs');
   await eventually(() => expect(worker.output()).toContain('worker.started'));
   await shop.run('npx kinetis-queue schedules run --name=nightly-report');
 
