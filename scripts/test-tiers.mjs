@@ -1,6 +1,6 @@
 // What each test tier runs. A step returns `{ passed, failed }`, or null when the filters leave it nothing to do.
 import { randomInt } from 'node:crypto';
-import { readdirSync, rmSync } from 'node:fs';
+import { globSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { checkClients } from './check-clients.mjs';
@@ -133,15 +133,26 @@ function taggedTests(run) {
   return vitest(run, { tags: 'release && !alone', builds: ['sample', 'fixtures', 'faults'] });
 }
 
+/** Vitest loads every file to learn its tags, which takes minutes. So, unless the user has chosen files, name those with the tag. */
+function filesWithTag(tag, { vitestArguments }) {
+  if (vitestArguments.length > 0) return vitestArguments;
+  const mention = new RegExp(`@module-tag ${tag}\\b|tags: \\[[^\\]]*'${tag}'`);
+  const files = globSync('test/**/*.test.ts', { cwd: root, exclude: ['**/node_modules'] });
+  return files.filter((file) => mention.test(readFileSync(join(root, file), 'utf8')));
+}
+
 function aloneTests(run) {
-  const vitestArguments = ['--no-file-parallelism', ...run.vitestArguments];
+  const vitestArguments = ['--no-file-parallelism', ...filesWithTag('alone', run)];
   return vitest({ ...run, vitestArguments }, { tags: 'alone', builds: ['lib'] });
 }
 
 function randomSeedTests(run) {
   const seed = process.env.KINETIS_TEST_SEED ?? String(randomInt(2 ** 31));
   console.log(`Property tests with KINETIS_TEST_SEED=${seed}`);
-  return vitest(run, { tags: 'property && !release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } });
+  return vitest(
+    { ...run, vitestArguments: filesWithTag('property', run) },
+    { tags: 'property && !release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } },
+  );
 }
 
 /** A run this short cannot rule out slow growth. The soak then exits with code 2, which passes here. */
