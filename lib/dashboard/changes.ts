@@ -6,7 +6,7 @@ import { type Action, actionOf, assertAllowed, isDestructive, prepareChange } fr
 import { selectedIn } from './bulk.js';
 import { badge, card, empty, link, notes, progress } from './components.js';
 import { href, markup, type Params, paramsOf } from './html.js';
-import { claimForm, SentForms } from './sent-forms.js';
+import { addsWork, claimForm, SentForms } from './sent-forms.js';
 import type { Site } from './site.js';
 import { type Change, type DashboardLogger, type Page, Rejection, type Visit } from './visit.js';
 
@@ -135,6 +135,8 @@ export class Changes {
     this.#tasks.set(task.id, task);
     task.running = run();
     if (!(await endsWithin(QUICK_MS, task.running))) log('It continues in the background.');
+    // A reload after an outage must try again, unless the failed call may have added work.
+    if (task.result instanceof Rejection && !addsWork(action)) throw task.result;
     return task;
   }
 

@@ -83,12 +83,14 @@ function concurrencyIn(params: Params, field: Field): number | null | undefined 
 }
 
 function rateLimitIn(params: Params, field: Field): RateLimit | null | undefined {
-  const rate = limitIn(params[field.name], (text) => rateIn(text) ?? { max: NaN, perSeconds: NaN });
-  if (v.is(LIMITS_OVERRIDE, { rate })) return rate;
-  throw badValue(
-    field,
-    'must be 1 or more jobs per period, such as 100/1m or 5/30s, or none to lift the limit',
-  );
+  return limitIn(params[field.name], (text) => {
+    const rate = rateIn(text);
+    if (rate !== undefined && v.is(LIMITS_OVERRIDE, { rate })) return rate;
+    throw badValue(
+      field,
+      'must be 1 or more jobs per period, such as 100/1m or 5/30s, or none to lift the limit',
+    );
+  });
 }
 
 /** An empty field changes nothing. */

@@ -12,7 +12,7 @@ const KEPT_MS = 3_600_000;
 const DOUBLE_CLICK_MS = 1_000;
 
 /** These start work each time. A repeat of any other change finds its work done. */
-function addsWork({ permission }: Action): boolean {
+export function addsWork({ permission }: Action): boolean {
   return ['run', 'signal', 'rerun', 'retry'].includes(permission);
 }
 

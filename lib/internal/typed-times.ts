@@ -10,7 +10,7 @@ export function secondsIn(age: unknown): number {
 
 /** Reads a rate such as `100/1m` or `5/s`. Returns undefined for any other text, and for a rate of nothing. */
 export function rateIn(text: unknown): { max: number; perSeconds: number } | undefined {
-  const [, max, count, unit] = /^([1-9]\d*)\s*\/\s*([\d.]*)\s*([a-z]+)$/.exec(String(text)) ?? [];
+  const [, max, count, unit] = /^0*([1-9]\d*)\s*\/\s*([\d.]*)\s*([a-z]+)$/.exec(String(text)) ?? [];
   const perSeconds = secondsIn(`${count || 1}${unit}`);
   return perSeconds > 0 ? { max: Number(max), perSeconds } : undefined;
 }

@@ -1,6 +1,6 @@
 // @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { memory } from '../../lib/index.js';
+import { memory, QueueAdmin } from '../../lib/index.js';
 import { failJob } from '../cli/support/fail-job.js';
 import { Site } from '../features/steps/support.js';
 import { newJob } from '../support/backends/jobs.js';
@@ -73,6 +73,30 @@ test('a repeated form gets the first answer, and spares what has happened since'
   await queue.push(new Pay('after'));
   await post(clearing);
   expect(await queue.size('pay')).toBe(1);
+});
+
+test('a form that has failed in an outage works when it is sent again', async () => {
+  const { get, post, queue } = await startDashboard();
+  const form = formIn(await get('page=queue&queue=pay'), 'pause-queue');
+  const spy = vi.spyOn(QueueAdmin.prototype, 'pause').mockRejectedValueOnce(new Error('The server is down.'));
+  onTestFinished(() => spy.mockRestore());
+  expect((await post(form)).status).toBeGreaterThanOrEqual(500);
+  expect([(await post(form)).status, (await queue.counts('pay')).paused]).toEqual([303, true]);
+});
+
+test('a form that may have pushed a job before it failed does not push another', async () => {
+  const { post, runNow, pushed, admin } = await withSchedule();
+  const schedules = Object.getPrototypeOf(admin.schedules);
+  const push = schedules.runNow;
+  const spy = vi.spyOn(schedules, 'runNow').mockImplementationOnce(async function (...args) {
+    await push.apply(this, args);
+    throw new Error('The reply was lost.');
+  });
+  onTestFinished(() => spy.mockRestore());
+  const form = await runNow();
+  expect((await post(form)).status).toBeGreaterThanOrEqual(500);
+  await post(form);
+  expect(await pushed()).toBe(1);
 });
 
 test('a repeated form needs the permission too', async () => {

@@ -86,6 +86,14 @@ async function expectKept(post, form: object, others: object, badValues: [name: 
   }
 }
 
+test.each(['5/m', '05/1m', '5 / 60s'])('the rate %j is five jobs a minute', async (rate) => {
+  const { get, post, admin } = await startDashboard(undefined, {
+    connections: { default: memory({ limits: { pay: { concurrency: 1 } } }) },
+  });
+  await post({ ...formIn(await get('page=queue&queue=pay'), 'set-limits'), rate });
+  expect((await admin.limits('pay')).override).toMatchObject({ rate: { max: 5, perSeconds: 60 } });
+});
+
 test('a bad limit keeps the form, and changes nothing', async () => {
   const limits = { pay: { perGroup: { concurrency: 1, ordered: true } } };
   const { get, post, admin } = await startDashboard(undefined, {

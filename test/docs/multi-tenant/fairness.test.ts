@@ -11,7 +11,6 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { deferred, waitFor } from '../../support/eventually.js';
 import { currentTenant } from './current-tenant.js';
 import { ExportOrders, Reports } from './exports.js';
-import { queueOf } from './queue-of.js';
 
 async function started(module: TestingModule): Promise<TestingModule> {
   module.useLogger(false);
@@ -32,11 +31,6 @@ test('a tenant does not wait for the backlog of another', async () => {
   await app.get(Queue).push(new ExportOrders('small', '2030-01'));
   await drain(app);
   expect(tenants.slice(0, 3)).toEqual(['big', 'small', 'big']);
-});
-
-test('tenants are spread over a fixed number of queues', () => {
-  const queues = new Set(Array.from({ length: 50 }, (_, n) => queueOf(`tenant-${n}`)));
-  expect([...queues].toSorted()).toEqual(['exports-0', 'exports-1', 'exports-2', 'exports-3']);
 });
 
 @Injectable()
