@@ -168,6 +168,9 @@ async function shortSoak(backends) {
   return sum(counts);
 }
 
+/** A number, not a time, so that a slow machine reaches the same coverage. They leave the sweep's cases to the sweep. */
+const RANDOM_SEEDS = ['--runs=2000', '--every=1000', '--coverage'];
+
 /** A step that takes no vitest arguments. */
 const script = (step) => (run) => (run.vitestArguments.length > 0 ? null : step(run.backends));
 
@@ -208,7 +211,7 @@ const RELEASE_KINDS = {
     title: 'Long runs',
     steps: {
       seeds: randomSeedTests,
-      simulation: general(() => runSimulations([['--sweep'], ['--seconds=600', '--coverage']])),
+      simulation: general(() => runSimulations([['--sweep'], RANDOM_SEEDS])),
       soak: script(shortSoak),
       faults: script(runFaultMatrix),
     },

@@ -76,7 +76,8 @@ export async function askSimulation(
   stories?: string,
   rule?: string,
 ): Promise<readonly Finding[]> {
-  const runs = stories ? ['--sweep', `--stories=${stories}`] : ['--seed=1', '--runs=1000'];
+  // The sweep's cases would take most of the seeds' time. A mutant that needs one names its stories.
+  const runs = stories ? ['--sweep', `--stories=${stories}`] : ['--seed=1', '--runs=1000', '--every=1000'];
   const flags = [...runs, ...(rule ? [`--rule=${rule}`] : [])];
   const { code, output } = await endOf(
     spawn(process.execPath, [join(copy, 'test/simulation/main.js'), ...flags], { detached: true }),

@@ -111,10 +111,11 @@ const testable = chosen.filter(([, mutant]) =>
 
 async function runMutants(): Promise<void> {
   const catchers = allCatchers(testable.map(([, mutant]) => mutant));
-  const verdicts = [
-    ...(await inParallel(catchers, AT_ONCE, (caughtBy) => printed(checkGood(caughtBy)))),
-    ...(await inParallel(testable, AT_ONCE, (named) => printed(tryMutant(named)))),
+  const checks = [
+    ...catchers.map((caughtBy) => () => checkGood(caughtBy)),
+    ...testable.map((named) => () => tryMutant(named)),
   ];
+  const verdicts = await inParallel(checks, AT_ONCE, (check) => printed(check()));
   const passed = verdicts.filter(({ caught }) => caught).length;
   const counts = { passed, failed: verdicts.length - passed };
   if (values.counts !== undefined) await writeFile(values.counts, JSON.stringify(counts));
