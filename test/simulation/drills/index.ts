@@ -8,7 +8,15 @@ import { blockers, deploys, namesakes } from './deploys.js';
 import { generations } from './generations.js';
 import { flowViews, foundJobs } from './handles.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
-import { changingRows, completions, inboxes, outboxes, stuckRows, transactions } from './sqlite.js';
+import {
+  changingRows,
+  completions,
+  erasedRows,
+  inboxes,
+  outboxes,
+  stuckRows,
+  transactions,
+} from './sqlite.js';
 import { streams } from './streams.js';
 
 export const DRILLS = {
@@ -33,6 +41,7 @@ export const DRILLS = {
   streams,
   completions,
   generations,
+  erasedRows,
 };
 
 /** A broker cannot list delayed jobs, and has no flows of BullMQ. */

@@ -420,3 +420,52 @@ export async function changingRows(drill: Drill) {
   await last.stop();
   await client.close();
 }
+
+/** One of two tenants is erased while workers convert their rows. Some of the rows are delayed, invalid or unknown. */
+export async function erasedRows(drill: Drill) {
+  const { db, backend } = await openDatabase(drill, { inbox: true });
+  const connections = () => ({ default: backend() });
+  const client = await drill.connect(connections());
+  client.handle(Task, ({ data }, delivery) => drill.work(data, delivery));
+  const tables = db.prepare("select name from sqlite_master where type = 'table'").pluck().all();
+  const tablesWith = (text: string) =>
+    tables.filter((table) => JSON.stringify(db.prepare(`select * from ${table}`).all()).includes(text));
+  const indexes = drill.some(3, 8, (index) => index);
+  const rowsOf = (tenant: string) =>
+    [
+      ...indexes.map((index) =>
+        rowOf(`${tenant}${index}`, { unique_key: drill.pick([`${tenant}${index}`, null]) }),
+      ),
+      rowOf(`${tenant}-delayed`, { run_at: new Date(Date.now() + 8_000).toISOString() }),
+      { name: 'task', args: `{"label":"${tenant}` },
+      { name: 'Unknown', args: `"${tenant}"` },
+    ].map((row) => ({ ...row, metadata: JSON.stringify({ tenant }) }));
+  const workers = [await drill.worker({ connections }), await drill.worker({ connections })];
+  const rows = [...rowsOf('acme'), ...rowsOf('globex')];
+  for (const row of drill.sample(rows, rows.length)) {
+    insert(db, row);
+    await sleep(drill.pick([0, 0, 20, 200]));
+  }
+
+  const remaining = async () => (await client.admin.erase({ metadata: { tenant: 'acme' } })).remaining;
+  await drill.expectSoon('What remains of the erased tenant', remaining, []);
+  const erasedAt = Date.now();
+  drill.expect('The tables that still have its data', tablesWith('acme'), []);
+  await sleep(10_000);
+  const lateRuns = drill.runs.filter(({ label, at }) => label.startsWith('acme') && at > erasedAt);
+  drill.expect('Its runs after the erasure', lateRuns, []);
+  drill.expect(
+    'The runs of the other tenant',
+    drill.labels.filter((label) => label.startsWith('globex')),
+    ['globex-delayed', ...indexes.map((index) => `globex${index}`)],
+  );
+  drill.expect('Its failed rows', (await client.admin.failed.list()).jobs.length, 1);
+  drill.expect(
+    'The reasons against erasing a group, which only the unknown class could tell',
+    (await client.admin.erase({ group: 'none' })).remaining.map(({ reason }) => reason),
+    ['unreadable'],
+  );
+  drill.expect('Whether that row stays', tablesWith('globex').includes('kinetis_queue_inbox'), true);
+  for (const worker of workers) await worker.stop();
+  await client.close();
+}
