@@ -1,6 +1,6 @@
 // @module-tag no-server
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { memory, QueueAdmin } from '../../lib/index.js';
+import { memory, QueueAdmin, QueueSchedules } from '../../lib/index.js';
 import { failJob } from '../cli/support/fail-job.js';
 import { Site } from '../features/steps/support.js';
 import { newJob } from '../support/backends/jobs.js';
@@ -86,10 +86,8 @@ test('a form that has failed in an outage works when it is sent again', async ()
 
 test('a form that may have pushed a job before it failed does not push another', async () => {
   const { post, runNow, pushed, admin } = await withSchedule();
-  const schedules = Object.getPrototypeOf(admin.schedules);
-  const push = schedules.runNow;
-  const spy = vi.spyOn(schedules, 'runNow').mockImplementationOnce(async function (...args) {
-    await push.apply(this, args);
+  const spy = vi.spyOn(QueueSchedules.prototype, 'runNow').mockImplementationOnce(async (name) => {
+    await admin.schedules.runNow(name);
     throw new Error('The reply was lost.');
   });
   onTestFinished(() => spy.mockRestore());
