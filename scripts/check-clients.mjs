@@ -26,6 +26,8 @@ const LOGINS = {
   withReleaseTests: true,
 };
 const SQL = ['sqlite', 'postgres', 'mariadb'];
+// The queue would use MikroORM's better-sqlite3, and the tests the set's. Two copies in one process corrupt a file.
+const OWN_DRIVERS = { backends: SQL, hidden: ['@mikro-orm/sqlite'] };
 const THROUGH_ORM = { KINETIS_TEST_THROUGH_ORM: '1' };
 const NODE_SQLITE = {
   packages: [],
@@ -69,8 +71,8 @@ const SETS = {
   },
   'previous-brokers': { packages: ['ioredis@5', 'amqplib@1'], backends: ['redis', 'rabbitmq'] },
   // Conformance on MariaDB uses mysql2.
-  'lowest-drivers': { packages: ['pg@8.9.0', 'mysql2@3.2.0', 'better-sqlite3@12.10.0'], backends: SQL },
-  'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@13'], backends: SQL },
+  'lowest-drivers': { packages: ['pg@8.9.0', 'mysql2@3.2.0', 'better-sqlite3@12.10.0'], ...OWN_DRIVERS },
+  'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@13'], ...OWN_DRIVERS },
   'node-sqlite': NODE_SQLITE,
   'node-sqlite-mikro-orm': { ...NODE_SQLITE, env: { ...NODE_SQLITE.env, ...THROUGH_ORM } },
   'lowest-logins': { ...LOGINS, packages: ['ioredis@5.2.5', 'pg@8.9.0', 'mysql2@3.2.0'] },
