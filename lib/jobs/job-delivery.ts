@@ -53,8 +53,8 @@ export interface JobDeliveryFields {
   readonly maxAttempts: number;
   readonly signal: AbortSignal;
   readonly steps?: JobSteps | undefined;
-  /** How long ago the job was pushed by the clock of a test, if that has moved since. */
-  readonly skippedMs?: number | undefined;
+  /** When the job was pushed by the clock of a test, if that has moved since. */
+  readonly agedPushTime?: number | undefined;
   extend(seconds: number): Promise<void>;
   /** Without it, `complete()` does nothing. */
   complete?(options: CompleteOptions): Promise<void>;
@@ -121,11 +121,9 @@ export class JobDelivery {
 
   /** When the job was pushed, by the producer's clock. */
   get pushedAt(): Date {
-    const { job, skippedMs } = this.#fields;
+    const { job, agedPushTime = Infinity } = this.#fields;
     // A test may have moved `Date` too, which must not count twice.
-    return (this.#pushedAt ??= skippedMs
-      ? new Date(Math.min(Number(job.pushedAt), Date.now() - skippedMs))
-      : job.pushedAt);
+    return (this.#pushedAt ??= new Date(Math.min(Number(job.pushedAt), agedPushTime)));
   }
 
   /** The job's group, or null. */

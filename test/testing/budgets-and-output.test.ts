@@ -87,6 +87,16 @@ test('advanceTime() ages pushedAt by the time since each push', async () => {
   expect(agesOf(await drain(app))).toEqual([3 * DAY, DAY, 0]);
 });
 
+test('a handler that reads the time before pushedAt sees the whole age', async () => {
+  const { app, queue } = await open(memory(), {});
+  await queue.push(new Ask([]));
+  await advanceTime(app, DAY);
+  let now = Date.now();
+  const ticking = vi.spyOn(Date, 'now').mockImplementation(() => ++now);
+  onTestFinished(() => ticking.mockRestore());
+  expect(agesOf(await drain(app))).toEqual([DAY]);
+});
+
 test('a test that also moves Date does not age it twice', async () => {
   const { app, queue } = await open(memory(), {});
   await queue.push(new Ask([]));

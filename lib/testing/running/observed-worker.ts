@@ -100,7 +100,10 @@ export class ObservedWorker {
   ) {
     connection.feature(Budgets).advanceTo = clock?.advanceTo.bind(clock);
     const ageing: Feature = {
-      beforeRun: (delivery) => void (delivery.skippedMs = clock?.msSincePush(delivery.job.id)),
+      beforeRun(delivery) {
+        const ageMs = clock?.msSincePush(delivery.job.id);
+        if (ageMs) delivery.agedPushTime = Date.now() - ageMs;
+      },
     };
     const [{ options }] = planWorkers(application, {
       connection: connection.name,

@@ -120,7 +120,7 @@ export class Delivery implements HeldDelivery {
   steps: HeldDelivery['steps'];
   aroundHandler: HeldDelivery['aroundHandler'];
   runningStep: HeldDelivery['runningStep'];
-  skippedMs: number | undefined;
+  agedPushTime: number | undefined;
   interruption: Verdict | undefined;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
