@@ -7,17 +7,10 @@ import { crowds } from './crowds.js';
 import { blockers, deploys, namesakes } from './deploys.js';
 import { generations } from './generations.js';
 import { flowViews, foundJobs } from './handles.js';
+import { changingRows, erasedRows, inboxes, stuckRows } from './inbox.js';
 import { backlogs, fleets, idleQueues } from './operations.js';
-import {
-  changingRows,
-  completions,
-  erasedRows,
-  inboxes,
-  outboxes,
-  stuckRows,
-  transactions,
-} from './sqlite.js';
 import { streams } from './streams.js';
+import { completions, outboxes, transactions } from './transactions.js';
 
 export const DRILLS = {
   calendars,
