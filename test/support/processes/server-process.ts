@@ -3,10 +3,13 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 
-/** PostgreSQL refuses to run as root: there it runs as the user `user`. */
+/**
+ * PostgreSQL refuses to run as root: there it runs as the user `user`. The command dies with this process, because Vitest
+ * calls no `afterAll()` of a file whose tests are all filtered out.
+ */
 export function asUser(user: string, command: readonly string[]): readonly [string, ...string[]] {
-  if (process.getuid?.() !== 0) return command as [string, ...string[]];
-  return ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--', ...command];
+  const identity = process.getuid?.() === 0 ? [`--reuid=${user}`, `--regid=${user}`, '--clear-groups'] : [];
+  return ['setpriv', ...identity, '--pdeathsig=KILL', '--', ...command];
 }
 
 /** Runs a command asynchronously, so that other fault runs continue. An error includes the command's output. */
