@@ -1,5 +1,5 @@
 // @module-tag no-server
-import { existsSync, symlinkSync } from 'node:fs';
+import { existsSync, rmSync, symlinkSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { loadSqliteDriver } from '../../../lib/backends/sql/executor/load-driver.js';
@@ -48,6 +48,16 @@ test("an application shares the file through several connections of the queue's 
   expect(application.prepare('select count(*) as jobs from kinetis_queue_jobs').get()).toEqual({ jobs: 20 });
 });
 
+test('a file that was deleted under an open connection can be created again', async () => {
+  const file = await migratedFile();
+  const connection = await openQueue(file);
+  await pushTen(connection);
+  for (const suffix of ['', '-wal', '-shm']) rmSync(file + suffix);
+  await connection.close();
+  await migrateSqlQueue({ driver: 'sqlite', file });
+  await expect(pushTen(await openQueue(file))).resolves.toBeUndefined();
+});
+
 describe.skipIf(NODE_SQLITE)('with a second SQLite library in the process', () => {
   test('a push is rejected, also on a new connection and through a link', async () => {
     const file = await migratedFile();
@@ -66,6 +76,19 @@ describe.skipIf(NODE_SQLITE)('with a second SQLite library in the process', () =
     await connection.queue.push(new Mail({ n: 1 }));
     openAsApplication(DatabaseSync, file);
     await expect(pushTen(connection)).rejects.toMatchObject(rejectionFor(file));
+  });
+
+  test('no push goes to a log that the library deleted when it closed', async () => {
+    const file = await migratedFile();
+    const connection = await openQueue(file);
+    await pushTen(connection);
+    const passing = new DatabaseSync(file);
+    passing.exec('create table orders (id integer)');
+    passing.close();
+    await expect(connection.queue.push(new Mail({ n: 1 }))).rejects.toMatchObject(rejectionFor(file));
+    await connection.close();
+    const application = openAsApplication(DatabaseSync, file);
+    expect(application.prepare('select * from kinetis_queue_jobs').all()).toHaveLength(10);
   });
 
   test("closing the queue does not delete the log that has the application's commits", async () => {

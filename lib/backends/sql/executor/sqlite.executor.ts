@@ -10,7 +10,7 @@ import {
   type Statements,
   withTransactions,
 } from './sql-executor.js';
-import { abandonIfShared, assertNotShared } from './sqlite-libraries.js';
+import { SqliteFileGuard } from './sqlite-file-guard.js';
 
 /**
  * The longest time for which one statement waits for another connection's lock, in milliseconds. SQLite blocks the event
@@ -92,25 +92,23 @@ export function openSqliteFile(Database: SqliteClass, file: string, mayCreate: b
     mkdirSync(dirname(file), { recursive: true });
   }
   const path = resolve(file);
-  assertNotShared(path);
+  SqliteFileGuard.assertUsable(path);
   const handle = new Database(file);
+  const guard = isInMemory ? null : new SqliteFileGuard(path, handle);
   handle.prepare(`pragma busy_timeout = ${LOCK_SLICE_MS}`).all();
   const statements = sqliteStatements(handle);
   const key = isInMemory ? handle : path;
   let isClosed = false;
-  let sessions = 0;
   return {
     session: (_options, work) =>
       withFileLock(key, () => {
         if (isClosed) throw new AcquireFailed('lost', 'The connection to the database was closed.');
-        // The application may open the file at any time. The check reads every open descriptor, so it runs ever more rarely.
-        if (Number.isInteger(Math.log2(++sessions))) abandonIfShared(path, handle);
-        assertNotShared(path);
+        guard?.assertSafe();
         return work(withTransactions(statements, 'begin immediate'));
       }),
     close: () =>
       withFileLock(key, async () => {
-        if (!isClosed && !abandonIfShared(path, handle)) handle.close();
+        if (!isClosed && guard?.mayClose() !== false) handle.close();
         isClosed = true;
       }),
   };
