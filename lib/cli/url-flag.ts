@@ -3,7 +3,7 @@ import { QUOTED } from '../internal/server-url.js';
 import { CONNECTION_OPTIONS } from '../module/configuration/connection-options.js';
 import { peekAtDotEnv } from '../module/configuration/env-file.js';
 import { usageError } from '../module/configuration/flags.js';
-import { type Environment, textOf, Variables } from '../module/configuration/variables.js';
+import { type Environment, Variables } from '../module/configuration/variables.js';
 import type { GivenServer } from '../module/environment-connections.js';
 
 const SCHEMES = [
@@ -21,7 +21,7 @@ function backendOf(url = ''): GivenServer['backend'] | undefined {
 /** Reads a URL, or the name of a variable that holds one. No error shows the URL, because it may contain a password. */
 export function readUrlFlag(flag: string, environment: Environment): GivenServer {
   const isName = VARIABLE_NAME.test(flag);
-  const url = isName ? textOf(environment, flag) : flag.trim();
+  const url = isName ? new Variables(environment).textOf(flag) : flag.trim();
   if (url === undefined)
     throw usageError(
       `--url names the variable ${flag}, which is not set. Set it, or load it with --env-file.`,
@@ -53,16 +53,16 @@ export function suggestUrlFlags(
   environment: Environment,
   folder: string | null,
 ): string[] {
-  const withFile = { ...(folder !== null && peekAtDotEnv(folder)), ...environment };
+  const withFile = new Variables({ ...(folder !== null && peekAtDotEnv(folder)), ...environment });
   // The error itself says to load a file that names the backend.
-  if (new Variables(withFile).has(CONNECTION_OPTIONS.backend)) return [];
+  if (withFile.has(CONNECTION_OPTIONS.backend)) return [];
   // Other arguments may be secrets or payload values.
   const mayRepeat = argv.every((word) => /^(?!--(data|text|metadata))[\w.,/=-]+$/.test(word));
   const names = ['DB_URL', 'DATABASE_URL', ...(argv[0] === 'migrate' ? [] : ['REDIS_URL'])];
   return names
-    .filter((name) => backendOf(textOf(withFile, name)))
+    .filter((name) => backendOf(withFile.textOf(name)))
     .map((name) => {
-      const flags = `--url=${name}${textOf(environment, name) === undefined ? ' --env-file=.env' : ''}`;
+      const flags = `--url=${name}${new Variables(environment).textOf(name) === undefined ? ' --env-file=.env' : ''}`;
       const advice = mayRepeat
         ? `run:\n  npx kinetis-queue ${argv.join(' ')} ${flags}`
         : `add ${flags} to the command.`;

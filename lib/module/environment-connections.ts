@@ -33,7 +33,6 @@ import { readRedis, REDIS_OPTIONS } from './configuration/redis-variables.js';
 import {
   type Environment,
   isPlatformVariable,
-  rawText,
   variableOf,
   Variables,
   variableWord,
@@ -255,7 +254,7 @@ function readEncryption(variables: Variables, isCli: boolean): FeatureOptions {
   const { environment, connection } = variables;
   const option = CONNECTION_OPTIONS.encryptionKeys;
   const names = [variableOf(option, connection), variableOf(option)];
-  const name = names.find((each) => rawText(environment, each) !== undefined);
+  const name = names.find((each) => variables.rawTextOf(each) !== undefined);
   // A connection with its own keys keeps encrypting when the default one stops.
   const decryptOnly =
     name === variableOf(option)
@@ -270,7 +269,7 @@ function readEncryption(variables: Variables, isCli: boolean): FeatureOptions {
         `is true, but ${names[0]} is not set. Set the keys, or remove this variable if no stored job needs them.`,
       );
   }
-  const keys = name !== undefined && readOption(option, name, rawText(environment, name) ?? '');
+  const keys = name !== undefined && readOption(option, name, variables.rawTextOf(name) ?? '');
   return keys === false ? {} : { encryption: { keys, ...(decryptOnly && { decryptOnly }) } };
 }
 
@@ -327,8 +326,9 @@ export function dotEnvAdvice(
   among?: readonly string[],
 ): string {
   const loaded = { ...peekAtDotEnv(folder), ...environment };
+  const given = new Variables(environment);
   const unread = inspectEnvironment(loaded, environmentNames(loaded), hasMikroOrm).used.filter(
-    (name) => rawText(environment, name) === undefined && (among?.includes(name) ?? true),
+    (name) => given.rawTextOf(name) === undefined && (among?.includes(name) ?? true),
   );
   if (unread.length === 0) return '';
   const files = envFile === undefined ? nodeEnvFiles() : [envFile];

@@ -241,6 +241,14 @@ describe('the report on the environment', () => {
     });
   });
 
+  test('thousands of variables are not listed again for each option', () => {
+    const ownKeys = vi.fn(Reflect.ownKeys);
+    const services = Array.from({ length: 3_000 }, (_, n) => [`SHOP_${n}_SERVICE_HOST`, '10.0.0.1']);
+    const environment = { ...Object.fromEntries(services), QUEUE_CONNECTION: 'redis' };
+    expect(remarks(new Proxy(environment, { ownKeys })).used).toEqual(['QUEUE_CONNECTION']);
+    expect(ownKeys.mock.calls.length).toBeLessThan(10);
+  });
+
   test('other unknown variables are none of our business', () => {
     expect(remarks({ QUEUE_OF_THE_SHOP: '1', DB_HOST: 'x' })).toEqual({
       used: [],

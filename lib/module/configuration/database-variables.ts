@@ -16,7 +16,7 @@ import {
   TEXT,
   TRUE_OR_FALSE,
 } from './option.js';
-import { textOf, type Variables } from './variables.js';
+import type { Variables } from './variables.js';
 
 /** The variables of a database that the queue opens itself. */
 const DATABASE = {
@@ -151,7 +151,7 @@ function selectVariables(variables: Variables, hasMikroOrm: boolean): DatabaseTa
   const parsed = parseUrl(variables, usesFallback ? DATABASE_URL : url);
   if (parsed?.driver === 'sqlite') return usesFallback ? { driver, url: DATABASE_URL } : DATABASE;
   // pg reads PGUSER if the URL has no user.
-  const hasPgUser = parsed?.driver === 'postgresql' && textOf(variables.environment, 'PGUSER') !== undefined;
+  const hasPgUser = parsed?.driver === 'postgresql' && variables.textOf('PGUSER') !== undefined;
   const username = variables.has(user) || parsed?.user || hasPgUser ? user : DB_USERNAME;
   if (!usesFallback) return { ...DATABASE, user: username };
   // The `DB_` variables may describe another server, so they only add what DATABASE_URL lacks.
@@ -190,7 +190,7 @@ export function readDatabase(
 export function readWithUrl(variables: Variables, url: string, warn: (message: string) => void): SqlOptions {
   const options = { ...variables.readAll(SWITCHES), url };
   const parsed = readUrl(url, { owner: '--url', ssl: true, warn() {} });
-  const hasDatabase = selectingVariables(variables).some((name) => textOf(variables.environment, name));
+  const hasDatabase = selectingVariables(variables).some((name) => variables.textOf(name));
   if (parsed.driver === 'sqlite') return { ...options, ...variables.readAll(SQLITE) };
   if (!hasDatabase || !variables.has(CONNECTION_OPTIONS.backend)) {
     // The variable may belong to the application's own tables, so it is not applied.

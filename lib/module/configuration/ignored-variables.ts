@@ -10,7 +10,7 @@ import type { QueueConnection } from '../../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_OPTIONS } from './broker-variables.js';
 import { CONNECTION_OPTIONS } from './connection-options.js';
 import type { Option } from './option.js';
-import { type Environment, textOf, variableOf } from './variables.js';
+import { type Environment, variableOf, Variables } from './variables.js';
 
 /** One setting of one connection. */
 interface Setting {
@@ -32,14 +32,15 @@ export async function findIgnoredVariable(
   connections: readonly QueueConnection[],
   environment: Environment,
 ): Promise<QueueConfigurationException | null> {
+  const variables = new Variables(environment);
   const checks = [];
   for (const connection of connections.filter(({ backend }) => backend.capabilities.durable)) {
     for (const setting of settingsOf(connection)) {
       const own = setting.variables.map((option) => variableOf(option, connection.name));
       const names = [...own, ...setting.variables.map((option) => variableOf(option))];
-      const variable = names.find((name) => textOf(environment, name) !== undefined);
+      const variable = names.find((name) => variables.textOf(name) !== undefined);
       if (variable === undefined) continue;
-      const agrees = await setting.agreesWith(textOf(environment, variable) ?? '');
+      const agrees = await setting.agreesWith(variables.textOf(variable) ?? '');
       checks.push({ connection, setting, variable, own, agrees });
     }
   }

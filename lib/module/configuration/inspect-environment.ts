@@ -5,14 +5,7 @@ import { CONNECTION_OPTIONS } from './connection-options.js';
 import { SQL_OPTIONS, sqlOptionsInUse } from './database-variables.js';
 import type { Option } from './option.js';
 import { REDIS_OPTIONS } from './redis-variables.js';
-import {
-  type Environment,
-  intendedName,
-  isPlatformVariable,
-  textOf,
-  Variables,
-  variablesOf,
-} from './variables.js';
+import { type Environment, intendedName, isPlatformVariable, Variables, variablesOf } from './variables.js';
 import { WORKER_OPTIONS } from './worker-options.js';
 
 const SERVER_OPTIONS = {
@@ -111,13 +104,9 @@ export function rejectMisspeltKeys(environment: Environment, names: readonly str
 }
 
 /** Finds a variable that is set and is probably a misspelling of `variable`. */
-export function findMisspelling(
-  { environment, connection }: Variables,
-  variable: string,
-): string | undefined {
-  const known = knownVariables([connection]);
-  return Object.keys(environment).find(
-    (name) =>
-      !known.has(name) && textOf(environment, name) !== undefined && nearMiss(name, known) === variable,
+export function findMisspelling(variables: Variables, variable: string): string | undefined {
+  const known = knownVariables([variables.connection]);
+  return Object.keys(variables.environment).find(
+    (name) => !known.has(name) && variables.textOf(name) !== undefined && nearMiss(name, known) === variable,
   );
 }

@@ -3,7 +3,7 @@
 import { FROM_ENVIRONMENT, QueueConfigurationException } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { CONNECTION_OPTIONS } from './connection-options.js';
-import { type Environment, textOf, variableOf } from './variables.js';
+import { type Environment, variableOf, Variables } from './variables.js';
 
 /** Throws if a connection without keys keeps its data on one that encrypts, unless its variable turns encryption off. */
 export function assertNoMisplacedKeys(
@@ -15,7 +15,8 @@ export function assertNoMisplacedKeys(
     if (keyring.hasKeys || !backend.capabilities.delivers) continue;
     const holder = encrypting.find((each) => each === stateStoreName || each === settings.outbox);
     const variable = variableOf(CONNECTION_OPTIONS.encryptionKeys, name);
-    if (holder === undefined || textOf(environment, variable)?.toLowerCase() === 'false') continue;
+    if (holder === undefined || new Variables(environment).textOf(variable)?.toLowerCase() === 'false')
+      continue;
     const role = holder === stateStoreName ? 'state store' : 'outbox';
     const fix = FROM_ENVIRONMENT.has(backend)
       ? `Set ${variable}`

@@ -18,18 +18,6 @@ export function intendedName(key: string): string {
   return key.trim().replace(/^export\s+/, '');
 }
 
-/** Returns the value of a variable before any cleanup. */
-export function rawText(environment: Environment, variable: string): string | undefined {
-  const key = Object.keys(environment).find((each) => intendedName(each) === variable);
-  return environment[variable] ?? environment[key ?? variable];
-}
-
-/** Returns the value of a variable, or undefined if it is unset, empty or set by the platform. */
-export function textOf(environment: Environment, variable: string): string | undefined {
-  const text = rawText(environment, variable)?.trim() ?? '';
-  return text === '' || isPlatformVariable(variable, text) ? undefined : text;
-}
-
 /** Returns a connection's name as it appears in variables: "big-ledger" becomes BIG_LEDGER. */
 export function variableWord(connection: string): string {
   return connection.toUpperCase().replaceAll('-', '_');
@@ -47,19 +35,35 @@ export function variablesOf(option: Option, connection = DEFAULT_CONNECTION): st
 
 /** Reads the variables of one connection. */
 export class Variables {
+  /** The key of each intended name. Listing `process.env` is slow, and in Kubernetes it can have thousands of keys. */
+  readonly #keys: ReadonlyMap<string, string>;
+
   constructor(
     readonly environment: Environment,
     readonly connection = DEFAULT_CONNECTION,
-  ) {}
+  ) {
+    this.#keys = new Map(Object.keys(environment).map((key) => [intendedName(key), key]));
+  }
+
+  /** Returns the value of a variable before any cleanup. */
+  rawTextOf(variable: string): string | undefined {
+    return this.environment[variable] ?? this.environment[this.#keys.get(variable) ?? variable];
+  }
+
+  /** Returns the value of a variable, or undefined if it is unset, empty or set by the platform. */
+  textOf(variable: string): string | undefined {
+    const text = this.rawTextOf(variable)?.trim() ?? '';
+    return text === '' || isPlatformVariable(variable, text) ? undefined : text;
+  }
 
   /** Returns the name that the user has set, or else the main name. */
   name(option: Option): string {
-    const isSet = (variable: string): boolean => textOf(this.environment, variable) !== undefined;
+    const isSet = (variable: string): boolean => this.textOf(variable) !== undefined;
     return variablesOf(option, this.connection).find(isSet) ?? variableOf(option, this.connection);
   }
 
   text(option: Option): string | undefined {
-    return option.variable === undefined ? undefined : textOf(this.environment, this.name(option));
+    return option.variable === undefined ? undefined : this.textOf(this.name(option));
   }
 
   has(option: Option): boolean {
