@@ -18,6 +18,8 @@ export type Planned =
       readonly losesUndo?: boolean;
       readonly backoff?: number;
       readonly sensitive?: boolean;
+      /** A fixed worker does not mark the step as sensitive, as if a deploy had removed the option. */
+      readonly losesMark?: boolean;
     }
   | { readonly leak: string }
   | { readonly sleep: string; readonly seconds: number }
@@ -95,7 +97,7 @@ async function take(planned: Planned, job: Workflow, delivery: JobDelivery): Pro
     if (work === 'throw') throw new Error('Not fixed yet.');
     await new Promise(() => undefined);
   }
-  const { run: label, work = 'succeed', undo, losesUndo, ...options } = planned;
+  const { run: label, work = 'succeed', undo, losesUndo, losesMark, ...options } = planned;
   const hasUndo = undo !== undefined && (isFixed() || !jobsWithoutUndos.has(id));
   return steps.run(
     label,
@@ -107,6 +109,7 @@ async function take(planned: Planned, job: Workflow, delivery: JobDelivery): Pro
     },
     {
       ...options,
+      ...(losesMark && isFixed() && { sensitive: false }),
       ...(hasUndo && {
         undo: (value, { idempotencyKey }) => perform(undo, { label: `undo ${label}`, idempotencyKey, value }),
       }),

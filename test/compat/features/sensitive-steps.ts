@@ -23,7 +23,8 @@ export async function sensitiveValues(deploy: Deploy): Promise<void> {
   const { writer } = deploy;
   const start = (source: Planned) =>
     writer.call('workflow', queue, [source, { waitFor: 'go' }, { caught: { leak: 'use token' } }]);
-  const ofStep = await start({ run: 'create token', sensitive: true });
+  // A replay would hide the value of a step that the code still marks, also without the stored mark.
+  const ofStep = await start({ run: 'create token', sensitive: true, losesMark: true });
   const ofSignal = await start({ waitFor: 'token', sensitive: true });
   // The parent's code does not mark this step, so only its journal knows of the secret.
   const ofChild = await start({ child: 'vault', queue, plan: [{ run: 'read token', sensitive: true }] });
