@@ -1,5 +1,6 @@
 import { type BigIntStats, fstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { QueueConfigurationException } from '../../../contract/index.js';
+import { orUndefined } from '../../../internal/or-undefined.js';
 
 /** The queue's handles on each file that a second library has opened. The garbage collector would close them. */
 const abandoned = new Map<string | undefined, Set<object>>();
@@ -79,15 +80,9 @@ function identityAt(path: string): string | undefined {
 
 /** Returns the identity of the file behind each descriptor. Windows lists none, and has locks for each handle. */
 function openFiles(): string[] {
-  const descriptors = orNone(() => readdirSync('/dev/fd'));
+  const descriptors = orUndefined(() => readdirSync('/dev/fd')) ?? [];
   // A descriptor may have been closed after it was listed.
-  return descriptors.flatMap((name) => orNone(() => [identityOf(fstatSync(Number(name), { bigint: true }))]));
-}
-
-function orNone(list: () => string[]): string[] {
-  try {
-    return list();
-  } catch {
-    return [];
-  }
+  return descriptors.flatMap(
+    (name) => orUndefined(() => identityOf(fstatSync(Number(name), { bigint: true }))) ?? [],
+  );
 }
